@@ -12,8 +12,8 @@ use std::rc::Rc;
 macro_rules! changes {
     (shared: [$($option:ident = $value:literal $(=> $shown:literal)?,)+]
      moving: [$($moving:ident = $moving_value:literal => $moving_shown:literal, $result:literal,)+]) => {{
-        // The datacenter of a feed is a part of `cdc`.
-        let TableOptions { cdc_datacenter: _, $($option: _,)+ $($moving: _,)+ } = TableOptions::default();
+        // The datacenter and the images of a feed are parts of `cdc`.
+        let TableOptions { cdc_datacenter: _, cdc_images: _, $($option: _,)+ $($moving: _,)+ } = TableOptions::default();
         [
             $(Change {
                 name: concat!("set_", stringify!($option)),

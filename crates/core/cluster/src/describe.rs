@@ -120,6 +120,7 @@ impl TableSchema {
             caching: options.caching.clone(),
             cdc: options.cdc,
             cdc_datacenter: options.cdc_datacenter.clone(),
+            cdc_images: options.cdc_images,
             compaction: options.compaction.clone(),
             compression: options.compression.clone(),
             consistency: options.consistency,

@@ -1,9 +1,11 @@
 //! The change feeds of a cluster. Each has a log table in the keyspace of its base table, which is therefore replicated,
 //! moved and repaired like any other.
 
+mod columns;
 pub mod log_table;
 mod retention;
 
+pub use columns::with_chosen_columns;
 pub use retention::{EarlierTtl, Retention};
 
 use crate::{Keyspaces, Level, Metadata, TableSchema, Topology};

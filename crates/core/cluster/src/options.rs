@@ -6,6 +6,7 @@
 
 mod consistency;
 mod feed;
+mod feed_images;
 mod maps;
 mod property;
 mod rate_limit;
@@ -14,6 +15,7 @@ mod transactional_mode;
 
 pub use consistency::{TableConsistency, check_staleness_bound, staleness_bound};
 pub use feed::FeedOptions;
+pub use feed_images::{FeedImages, Preimage};
 pub use property::Property;
 pub use rate_limit::RateLimit;
 pub use speculative_retry::{SpeculativeRetry, SpeculativeRetryPolicy};
@@ -61,6 +63,8 @@ pub struct TableOptions {
     pub cdc: Option<FeedOptions>,
     /// The datacenter whose replicas alone decide the log of the change feed. It is a part of the `cdc` option.
     pub cdc_datacenter: Option<String>,
+    /// The images that the change feed has. They are a part of the `cdc` option.
+    pub cdc_images: FeedImages,
     /// A free-form description.
     pub comment: String,
     /// `class` (full name) and its options.
@@ -106,6 +110,7 @@ impl Default for TableOptions {
             caching: maps::default_caching(),
             cdc: None,
             cdc_datacenter: None,
+            cdc_images: FeedImages::default(),
             comment: String::new(),
             compaction: maps::default_compaction(),
             compression: maps::default_compression(),
@@ -167,7 +172,7 @@ impl TableOptions {
             ("caching", Property::Map(self.caching.clone())),
             (
                 "cdc",
-                FeedOptions::to_property(self.cdc, self.cdc_datacenter.as_deref()),
+                FeedOptions::to_property(self.cdc, self.cdc_datacenter.as_deref(), self.cdc_images),
             ),
             ("comment", Property::quoted(&self.comment)),
             ("compaction", Property::Map(self.compaction.clone())),

@@ -5,7 +5,11 @@
 //!
 //! * **CF1** All copies of one write have the same change ID, unless a TRUNCATE lies between their plans.
 
-use crate::field::{ByteReader, DecodeError, Field, fields};
+mod images;
+
+pub use images::Images;
+
+use crate::field::{ByteReader, DecodeError, Field, Trailing, fields};
 use crate::outbox::OutboxId;
 use crate::read::digest::murmur3;
 use crate::reconcile::newest_timestamp;
@@ -97,11 +101,13 @@ pub struct Change {
     pub entries: Vec<Entry>,
     /// The transaction, if the write was part of one.
     pub transaction: Option<TransactionTag>,
+    /// The rows from before the write, if the feed had images and they fitted. They require format level 6.
+    pub images: Trailing<Option<Images>>,
 }
 
 fields! {
     TransactionTag { id, changes }
-    Change { epoch, key, entries, transaction }
+    Change { epoch, key, entries, transaction, images }
 }
 
 impl Change {
@@ -308,7 +314,8 @@ impl FeedId {
         self.insert(mutation, id, Bytes::new());
     }
 
-    /// Makes a write in a Paxos round a change. It needs a copy of the rows, because the round merges them with others.
+    /// Makes a write a change that has a copy of its rows. A Paxos round needs that, because it merges the rows of its
+    /// writes, and so does a change that is to get [`Images`].
     pub fn stamp_copy(
         self,
         mutation: &mut Mutation,

@@ -45,6 +45,7 @@ fn change(micros: u64, epoch: u64, key: &[u8]) -> (ChangeId, Bytes) {
         key: Bytes::copy_from_slice(key),
         entries: Vec::new(),
         transaction: None,
+        images: quorate_data::field::Trailing(None),
     };
     (ChangeId::first_at(micros), change.to_bytes())
 }

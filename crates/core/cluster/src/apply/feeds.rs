@@ -62,6 +62,9 @@ impl Metadata {
             .follow_departures(topology_of!(self), before.topology());
         for (index, base) in (0..=u16::MAX).zip(bases.values()) {
             schema_rules_of!(self).check_feed_datacenter(&self.keyspaces, base)?;
+            if base.options.cdc_images.is_enabled() {
+                self.level.require_level(Level::FEED_IMAGES, "A change feed with images")?;
+            }
             let is_unchanged = before
                 .keyspaces
                 .get(&base.keyspace)

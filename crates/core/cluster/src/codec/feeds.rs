@@ -2,7 +2,7 @@
 
 use super::wire::{Coded, Reader, Writer, coded_enum, coded_struct};
 use super::{CorruptMetadata, corrupt};
-use crate::{EarlierTtl, Feed, FeedChange, FeedMetadata, FeedOptions, Level};
+use crate::{EarlierTtl, Feed, FeedChange, FeedImages, FeedMetadata, FeedOptions, Level, Preimage};
 use quorate_data::change::FeedId;
 
 /// The times of the feeds follow the other fields, if any feed has one. The section must therefore end its input.
@@ -77,6 +77,16 @@ coded_struct!(EarlierTtl {
     until_micros
 });
 coded_struct!(FeedOptions { ttl_secs, streams });
+coded_struct!(FeedImages {
+    preimage,
+    postimage
+});
+
+coded_enum!(Preimage, "preimage setting" {
+    0 => Off {},
+    1 => Written {},
+    2 => Full {},
+});
 
 coded_enum!(FeedChange, "feed change" {
     73 => BeginGeneration { millis },

@@ -6,7 +6,7 @@ use super::feeds::check_streams;
 use super::tagged::{Tagged, tagged_fields};
 use super::wire::{Coded, Reader, Writer, read_extended, write_extended};
 use super::{CorruptMetadata, corrupt};
-use crate::{FeedOptions, Level, RateLimit, ReadRepair, SpeculativeRetry, TableOptions};
+use crate::{FeedImages, FeedOptions, Level, RateLimit, ReadRepair, SpeculativeRetry, TableOptions};
 
 // A new option takes the next tag. It must be refused until the cluster has the format level that introduces it.
 tagged_fields!(TableOptions, "table option" {
@@ -14,6 +14,7 @@ tagged_fields!(TableOptions, "table option" {
     2 => per_partition_rate_limit,
     3 => transactional_mode,
     4 => cdc_datacenter,
+    5 => cdc_images,
 });
 
 impl Coded for TableOptions {
@@ -69,6 +70,7 @@ impl Coded for TableOptions {
             caching,
             cdc,
             cdc_datacenter: None,
+            cdc_images: FeedImages::default(),
             comment,
             compaction,
             compression,

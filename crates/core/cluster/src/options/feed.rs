@@ -1,6 +1,6 @@
 //! The `cdc` table option.
 
-use super::{Property, TableOptions};
+use super::{FeedImages, Preimage, Property, TableOptions};
 use crate::Refused;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -37,8 +37,8 @@ impl FeedOptions {
         streams.is_power_of_two() && streams <= Self::STREAMS_MAX
     }
 
-    /// Applies a value of the option. Settings that it omits keep their `current` values.
-    fn parse(current: Option<Self>, property: &Property) -> Result<Option<Self>, Refused> {
+    /// Applies a value of the option. Settings that it omits keep their `current` values, or those in `images`.
+    fn parse(current: Option<Self>, images: &mut FeedImages, property: &Property) -> Result<Option<Self>, Refused> {
         let mut options = current.unwrap_or_default();
         let Property::Map(map) = property else {
             return Ok(property.boolean("cdc")?.then_some(options));
@@ -78,18 +78,19 @@ impl FeedOptions {
                 }
                 // `TableOptions::set_cdc` stores this.
                 DATACENTER => {}
-                // ScyllaDB's DESCRIBE lists these defaults.
-                "preimage" | "postimage" if boolean == Some(false) => {}
-                "delta" if value == "full" => {}
-                "preimage" | "postimage" => {
-                    return Err(invalid(
-                        "images are not supported; `quorate changes --rows` adds the current rows",
-                    ));
+                "preimage" => {
+                    images.preimage = Preimage::parse(value)
+                        .ok_or_else(|| invalid("it must be true, false or 'full'"))?;
                 }
+                "postimage" => {
+                    images.postimage = boolean.ok_or_else(|| invalid("it must be true or false"))?;
+                }
+                // ScyllaDB's DESCRIBE lists this default.
+                "delta" if value == "full" => {}
                 "delta" => return Err(invalid("only 'full' is supported")),
                 _ => {
                     return Err(Refused::Config(format!(
-                        "Unknown cdc option '{name}'; the options are 'enabled', 'ttl', 'streams' and 'datacenter'"
+                        "Unknown cdc option '{name}'; the options are 'enabled', 'ttl', 'streams', 'preimage', 'postimage' and 'datacenter'"
                     )));
                 }
             }
@@ -102,15 +103,18 @@ impl FeedOptions {
         Ok(is_enabled.then_some(options))
     }
 
-    pub(super) fn to_property(options: Option<Self>, datacenter: Option<&str>) -> Property {
+    pub(super) fn to_property(options: Option<Self>, datacenter: Option<&str>, images: FeedImages) -> Property {
         match options {
-            Some(options) if options != Self::default() || datacenter.is_some() => {
+            Some(options) if options != Self::default() || datacenter.is_some() || images.is_enabled() => {
                 let mut map = BTreeMap::from([
                     ("enabled".to_owned(), "true".to_owned()),
                     ("streams".to_owned(), options.streams.to_string()),
                     ("ttl".to_owned(), options.ttl_secs.to_string()),
                 ]);
                 map.extend(datacenter.map(|name| (DATACENTER.to_owned(), name.to_owned())));
+                for (name, value) in images.settings() {
+                    map.insert(name.to_owned(), value.to_owned());
+                }
                 Property::Map(map)
             }
             _ => Property::bare(options.is_some()),
@@ -121,7 +125,8 @@ impl FeedOptions {
 impl TableOptions {
     /// Applies a value of the `cdc` option.
     pub(super) fn set_cdc(&mut self, property: &Property) -> Result<(), Refused> {
-        let options = FeedOptions::parse(self.cdc, property)?;
+        let mut images = self.cdc_images;
+        let options = FeedOptions::parse(self.cdc, &mut images, property)?;
         let datacenter = match property {
             Property::Map(map) => map.get(DATACENTER),
             Property::Text { .. } => None,
@@ -138,6 +143,7 @@ impl TableOptions {
             _ => {}
         }
         self.cdc = options;
+        self.cdc_images = if options.is_some() { images } else { FeedImages::default() };
         Ok(())
     }
 }

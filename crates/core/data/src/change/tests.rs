@@ -57,6 +57,7 @@ fn change_of(mutation: Mutation) -> Change {
         key: mutation.key,
         entries: mutation.entries,
         transaction: None,
+        images: Trailing(None),
     }
 }
 
@@ -335,4 +336,32 @@ fn id_of_an_adopted_write_has_its_timestamp_unless_that_is_far_ahead() {
         let adopted = edited(write(1, timestamp), |mutation| feed.adopt(mutation));
         assert!(adopted.change_ids().map(|id| id.micros).eq([expected]));
     }
+}
+
+#[test]
+fn images_follow_their_change_and_are_cut_between_rows() {
+    let before = write(1, 5).merge(write(2, 5)).entries;
+    let mut images = Images {
+        now: NowInSeconds(7),
+        before: before.clone(),
+        until: None,
+    };
+    images.limit(images.bytes());
+    assert_eq!(images.until, None);
+    images.limit(images.bytes() - 1);
+    assert_eq!(images.before, before[..1]);
+    assert!(images.covers(&before[0].suffix) && !images.covers(&before[1].suffix));
+
+    let mutation = edited(write(1, 10), |mutation| {
+        FEED.stamp_copy(mutation, ID, None);
+        images.clone().attach_to(&mut mutation.entries[1]);
+    });
+    let expected = Change {
+        images: Trailing(Some(images.clone())),
+        ..change_of(write(1, 10))
+    };
+    assert_eq!(Change::parse(&mutation.entries[1].fragment), Some(expected));
+
+    images.limit(0);
+    assert!(!images.covers(&before[0].suffix));
 }

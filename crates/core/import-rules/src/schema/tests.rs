@@ -142,12 +142,12 @@ fn cdc_extension_of_scylladb_keeps_the_supported_settings() {
             &[VALUE],
         ))
     };
-    let plan = plan_of(3, &["enabled", "true", "preimage", "full", "ttl", "600"]);
+    let plan = plan_of(4, &["delta", "keys", "enabled", "true", "preimage", "full", "ttl", "600"]);
     assert_eq!(
         plan.feed_steps[0].cql,
-        "ALTER TABLE ks.t WITH cdc = {'enabled': 'true', 'ttl': '600'}"
+        "ALTER TABLE ks.t WITH cdc = {'enabled': 'true', 'preimage': 'full', 'ttl': '600'}"
     );
-    assert_findings(&plan.findings.approximations, &["cdc setting preimage"]);
+    assert_findings(&plan.findings.approximations, &["cdc setting delta"]);
     assert!(plan.tables[0].schema.options.extensions.is_empty());
     assert_eq!(plan_of(1, &["enabled", "false"]).feed_steps, []);
     let truncated = plan_of(u32::MAX, &["enabled"]);

@@ -54,6 +54,7 @@ fn change_of(write: &Mutation) -> Change {
         key: write.key.clone(),
         entries: write.entries.clone(),
         transaction: None,
+        images: quorate_data::field::Trailing(None),
     }
 }
 

@@ -33,7 +33,12 @@ pub(super) fn streams(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
 pub(super) fn extensions(options: &TableOptions) -> WireValue {
     let mut extensions = options.extensions.clone();
     if let Some(feed) = options.cdc {
-        let entries = [["enabled", "true"], ["ttl", &feed.ttl_secs.to_string()]];
+        let ttl = feed.ttl_secs.to_string();
+        let mut entries = vec![["enabled", "true"]];
+        for (name, value) in options.cdc_images.settings() {
+            entries.push([name, value]);
+        }
+        entries.push(["ttl", ttl.as_str()]);
         let mut encoded = (entries.len() as u32).to_le_bytes().to_vec();
         for string in entries.as_flattened() {
             encoded.extend((string.len() as u32).to_le_bytes());

@@ -100,8 +100,8 @@ fn invalid_cdc_settings_are_refused_by_name() {
         ),
         ("streams", &["0", "3", "128", "256"], "it must be 1, 2, 4"),
         ("streams", &["4"], "the streams of a feed cannot be altered"),
-        ("preimage", &["true", "full"], "images are not supported"),
-        ("postimage", &["true"], "images are not supported"),
+        ("preimage", &["", "keys"], "it must be true, false or 'full'"),
+        ("postimage", &["full"], "it must be true or false"),
         ("delta", &["keys"], "only 'full' is supported"),
     ] {
         for value in values {
@@ -170,6 +170,26 @@ fn datacenter_of_a_feed_needs_replicas_and_cannot_be_altered() {
     );
     let disabled = applied(&altered, &enable(false));
     assert_eq!(table(&disabled, "t").options.cdc_datacenter, None);
+}
+
+#[test]
+fn images_can_be_altered_and_end_with_their_feed() {
+    let images = |metadata: &Metadata| -> Vec<_> {
+        table(metadata, "t").options.cdc_images.settings().collect()
+    };
+    let enabling = configure(&[("enabled", "true"), ("preimage", "full")]);
+    let mut old = cluster();
+    old.level = Level::FEEDS;
+    assert_refused(&old, &enabling, "requires format level 6");
+
+    let enabled = applied(&cluster(), &enabling);
+    let altered = applied(&enabled, &configure(&[("postimage", "true")]));
+    assert_eq!(images(&altered), [("postimage", "true"), ("preimage", "full")]);
+    assert_eq!(feed(&altered), feed(&enabled));
+    assert_eq!(images(&Metadata::decode(&altered.encode()).unwrap()), images(&altered));
+    let without_before = applied(&altered, &configure(&[("preimage", "false")]));
+    assert_eq!(images(&without_before), [("postimage", "true")]);
+    assert!(images(&applied(&altered, &enable(false))).is_empty());
 }
 
 #[test]
