@@ -78,7 +78,9 @@ pub use describe::{
 pub use dropped_columns::DroppedColumns;
 pub use entry_description::{describe_entry, event_kind};
 pub use error::Refused;
-pub use feed::{EarlierTtl, Feed, FeedChange, FeedMetadata, Retention, log_table, with_chosen_columns};
+pub use feed::{
+    EarlierTtl, Feed, FeedChange, FeedMetadata, Retention, log_table, with_chosen_columns,
+};
 pub use history::{Ancestry, History, HistoryMark, PeerClaim, PeerHistories, RESTART_HOLD};
 pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};
@@ -93,8 +95,9 @@ pub use movement::{
 };
 pub use node::{MetadataReplicas, Node, NodeState, Nodes, PendingJoin};
 pub use options::{
-    FeedImages, FeedOptions, Preimage, Property, RateLimit, ReadRepair, SpeculativeRetry, SpeculativeRetryPolicy,
-    TableConsistency, TableOptions, TransactionalMode, check_staleness_bound, staleness_bound,
+    FeedImages, FeedOptions, Preimage, Property, RateLimit, ReadRepair, SpeculativeRetry,
+    SpeculativeRetryPolicy, TableConsistency, TableOptions, TransactionalMode,
+    check_staleness_bound, staleness_bound,
 };
 pub use policy_change::{PolicyChange, consistency_warnings};
 pub use quorate_ring::ReplicationStrategy;

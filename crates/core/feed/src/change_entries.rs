@@ -1,9 +1,11 @@
 //! Adds the entry for the outbox to the plain writes of a table that has a change feed, and keeps it up to date.
 
+use bytes::Bytes;
 use quorate_cluster::Metadata;
-use quorate_data::change::{ChangeId, TransactionTag};
+use quorate_data::change::{ChangeId, Images, TransactionTag};
 use quorate_data::paxos_state::Commit;
 use quorate_data::{EncodedMutation, Mutation};
+use quorate_types::TableId;
 
 /// An upper bound for the bytes of an entry in a mutation, without its partition key.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
@@ -16,6 +18,54 @@ pub fn stamp(metadata: &Metadata, mutation: &mut Mutation, new_id: impl FnOnce()
     {
         feed.id.stamp(mutation, new_id());
     }
+}
+
+/// Returns whether the changes of a table have images.
+#[inline]
+pub fn has_images(metadata: &Metadata, table: TableId) -> bool {
+    metadata.feed_of(table).is_some()
+        && metadata
+            .table_by_id(table)
+            .is_some_and(|table| table.options.cdc_images.is_enabled())
+}
+
+/// Returns the bytes that the images of a request's writes may add to them. The writes share the limit of one mutation,
+/// because the batch log stores them as one.
+pub fn room_for_images(mutations: &[Mutation], mutation_bytes_max: usize) -> usize {
+    let sizes = mutations
+        .iter()
+        .map(|mutation| mutation.encoded_len() + 2 * (mutation.key.len() + ENTRY_OVERHEAD_BYTES));
+    mutation_bytes_max.saturating_sub(sizes.sum::<usize>() + ENTRY_OVERHEAD_BYTES)
+}
+
+/// Like [`stamp`], but gives the change as many of its images as fit into `room`. Returns the bytes that they have taken.
+pub fn stamp_with_images(
+    metadata: &Metadata,
+    mutation: &mut Mutation,
+    id: ChangeId,
+    mut images: Images,
+    room: usize,
+) -> usize {
+    let bytes_before = mutation.encoded_len();
+    // The change needs a copy of the rows, and may need the longest suffix to say where its images end.
+    let suffixes = images
+        .before
+        .iter()
+        .map(|entry| &entry.suffix)
+        .chain(&images.until);
+    let fixed = bytes_before + suffixes.map(Bytes::len).max().unwrap_or(0) + ENTRY_OVERHEAD_BYTES;
+    let Some((feed, room)) = metadata
+        .feed_of(mutation.table)
+        .zip(room.checked_sub(fixed))
+    else {
+        return 0;
+    };
+    images.limit(room);
+    feed.id.stamp_copy(mutation, id, None);
+    if let Some(entry) = mutation.entries.iter_mut().rfind(|entry| entry.is_change()) {
+        images.attach_to(entry);
+    }
+    mutation.encoded_len() - bytes_before
 }
 
 /// Updates the entries of writes that were sent under earlier metadata.

@@ -16,7 +16,7 @@ use quorate_data::change::{ChangeId, FeedId};
 use quorate_data::key::header_suffix;
 use quorate_data::memory::MemoryTable;
 use quorate_data::paxos_state::{
-    Answer, LeaderRequest, LwtOutcome, LwtOutcomes, RequestId, RequestKind, StepResult,
+    Answer, LeaderRequest, LwtOutcome, LwtOutcomes, Record, RequestId, RequestKind, StepResult,
     TransactionState,
 };
 use quorate_data::read::{ExpiryWindow, ExtractSummary, MergedRead};
@@ -78,6 +78,16 @@ pub struct Change {
     pub rows: Mutation,
     /// The transaction state after them.
     pub transactions: Option<TransactionState>,
+}
+
+impl Change {
+    /// Returns the bytes that the images of its writes may add. Half of a mutation remains for the rest of the proposal,
+    /// because a Finish that is too large could never release its lock.
+    pub fn room_for_images(&self, mutation_bytes_max: usize) -> usize {
+        let records = self.transactions.iter().flat_map(|state| &state.records);
+        let bytes = self.rows.encoded_len() + records.map(Record::bytes).sum::<usize>();
+        (mutation_bytes_max / 2).saturating_sub(bytes)
+    }
 }
 
 /// The next step in the evaluation of a request.

@@ -1,8 +1,10 @@
 //! Decodes the writes in a change feed under the current schema, with the masks that apply to the consumer. The cells of
 //! dropped columns are omitted.
 
+mod capture;
 mod effects;
 mod history;
+mod images;
 mod log_rows;
 mod lookup;
 mod page;
@@ -10,12 +12,13 @@ mod raw;
 mod rows;
 mod window;
 
+pub use capture::{ImageRead, RoundImages, add_round_images};
 pub use effects::{Effect, PendingEffects};
 pub use history::{WriteHistory, WriteSummary};
 pub use log_rows::{LogLayout, LogRows};
 pub use lookup::{Lookup, clipped_to_page, lacks, position_at};
 pub use page::{Fit, PagePlan};
-pub use raw::{RawPartition, RawRow, RawRows, merged_entries};
+pub use raw::{RawImages, RawPartition, RawRow, RawRows, merged_entries};
 pub use rows::Cells;
 pub use window::Window;
 
@@ -29,7 +32,7 @@ use quorate_data::{Bound, ColumnId, Entry, Expiring, Liveness};
 use quorate_types::{Permission, RequestError};
 use quorate_value::ordered::decode_component;
 use quorate_value::partition_key_components;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Serialized values; `None` is null.
 pub type Values = Vec<Option<Bytes>>;
@@ -45,6 +48,8 @@ pub struct PartitionChange {
     pub ranges: Vec<RangeDeletion>,
     /// The static row, and then the others in clustering order.
     pub rows: Vec<RowChange>,
+    /// Whether the table has images, but this change lacks some or all of them.
+    pub lacks_images: bool,
 }
 
 /// A deletion of the rows between two bounds, in clustering order.
@@ -85,6 +90,30 @@ pub struct RowChange {
     pub current_follows: bool,
     /// For a row that the page has only once, a number that all its changes in the page share.
     pub current_id: Option<u32>,
+    /// The expiry of `current`.
+    pub current_expiry: Option<RowExpiry>,
+    /// The row before the change, if that is known.
+    pub before: Option<RowImage>,
+    /// The row after the change, if that is known.
+    pub after: Option<RowImage>,
+}
+
+/// The state of a row on one side of a change.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RowImage {
+    /// The columns as in [`RowChange::current`], or `None` if the row does not exist.
+    pub values: Option<Values>,
+    /// Their expiry.
+    pub expiry: Option<RowExpiry>,
+}
+
+/// The times at which a row that has a TTL changes without a write, in seconds since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RowExpiry {
+    /// The first time at which a value or the whole row expires.
+    pub first: u32,
+    /// The time at which the row ceases to exist, if it does.
+    pub row: Option<u32>,
 }
 
 /// A write to one column, or to one element of it.
@@ -120,6 +149,8 @@ pub enum Element {
 pub struct ChangeDecoder<'t> {
     table: &'t TableSchema,
     columns: BTreeMap<ColumnId, (usize, &'t Column)>,
+    /// The columns that the table has, but the consumer has not chosen.
+    omitted: BTreeSet<ColumnId>,
     hides_values: bool,
 }
 
@@ -147,8 +178,18 @@ impl<'t> ChangeDecoder<'t> {
             columns: columns
                 .map(|(position, column)| (column.id, (position, column)))
                 .collect(),
+            omitted: BTreeSet::new(),
             hides_values,
         }
+    }
+
+    /// Returns a decoder for [some columns](quorate_cluster::with_chosen_columns) of the same table.
+    #[must_use]
+    pub fn choosing(self, chosen: &'t TableSchema) -> Self {
+        let mut decoder = Self::with_masks(chosen, self.hides_values);
+        let all = self.columns.into_keys();
+        decoder.omitted = all.filter(|id| !decoder.columns.contains_key(id)).collect();
+        decoder
     }
 
     /// Returns whether masks apply.
@@ -161,6 +202,7 @@ impl<'t> ChangeDecoder<'t> {
         let mut change = PartitionChange {
             key: self.key(&raw.key)?,
             deleted_at: raw.deleted_at()?,
+            lacks_images: raw.lacks_images,
             ..PartitionChange::default()
         };
         for entry in raw.ranges() {

@@ -232,7 +232,7 @@ impl<W: World> Writer<W> {
             .collect()
     }
 
-    fn new_change_id(&self) -> ChangeId {
+    pub(crate) fn new_change_id(&self) -> ChangeId {
         ChangeId {
             micros: self.context.clock.next_timestamp().micros().unsigned_abs(),
             unique: self.context.world.random(),

@@ -27,6 +27,7 @@ mod context;
 mod explain;
 mod feed;
 mod guardrails;
+mod images;
 mod load;
 mod modify;
 mod prepare;

@@ -63,7 +63,8 @@ impl Metadata {
         for (index, base) in (0..=u16::MAX).zip(bases.values()) {
             schema_rules_of!(self).check_feed_datacenter(&self.keyspaces, base)?;
             if base.options.cdc_images.is_enabled() {
-                self.level.require_level(Level::FEED_IMAGES, "A change feed with images")?;
+                self.level
+                    .require_level(Level::FEED_IMAGES, "A change feed with images")?;
             }
             let is_unchanged = before
                 .keyspaces

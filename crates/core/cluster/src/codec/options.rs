@@ -6,7 +6,9 @@ use super::feeds::check_streams;
 use super::tagged::{Tagged, tagged_fields};
 use super::wire::{Coded, Reader, Writer, read_extended, write_extended};
 use super::{CorruptMetadata, corrupt};
-use crate::{FeedImages, FeedOptions, Level, RateLimit, ReadRepair, SpeculativeRetry, TableOptions};
+use crate::{
+    FeedImages, FeedOptions, Level, RateLimit, ReadRepair, SpeculativeRetry, TableOptions,
+};
 
 // A new option takes the next tag. It must be refused until the cluster has the format level that introduces it.
 tagged_fields!(TableOptions, "table option" {

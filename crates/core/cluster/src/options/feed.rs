@@ -38,7 +38,11 @@ impl FeedOptions {
     }
 
     /// Applies a value of the option. Settings that it omits keep their `current` values, or those in `images`.
-    fn parse(current: Option<Self>, images: &mut FeedImages, property: &Property) -> Result<Option<Self>, Refused> {
+    fn parse(
+        current: Option<Self>,
+        images: &mut FeedImages,
+        property: &Property,
+    ) -> Result<Option<Self>, Refused> {
         let mut options = current.unwrap_or_default();
         let Property::Map(map) = property else {
             return Ok(property.boolean("cdc")?.then_some(options));
@@ -83,7 +87,8 @@ impl FeedOptions {
                         .ok_or_else(|| invalid("it must be true, false or 'full'"))?;
                 }
                 "postimage" => {
-                    images.postimage = boolean.ok_or_else(|| invalid("it must be true or false"))?;
+                    images.postimage =
+                        boolean.ok_or_else(|| invalid("it must be true or false"))?;
                 }
                 // ScyllaDB's DESCRIBE lists this default.
                 "delta" if value == "full" => {}
@@ -103,9 +108,15 @@ impl FeedOptions {
         Ok(is_enabled.then_some(options))
     }
 
-    pub(super) fn to_property(options: Option<Self>, datacenter: Option<&str>, images: FeedImages) -> Property {
+    pub(super) fn to_property(
+        options: Option<Self>,
+        datacenter: Option<&str>,
+        images: FeedImages,
+    ) -> Property {
         match options {
-            Some(options) if options != Self::default() || datacenter.is_some() || images.is_enabled() => {
+            Some(options)
+                if options != Self::default() || datacenter.is_some() || images.is_enabled() =>
+            {
                 let mut map = BTreeMap::from([
                     ("enabled".to_owned(), "true".to_owned()),
                     ("streams".to_owned(), options.streams.to_string()),
@@ -143,7 +154,11 @@ impl TableOptions {
             _ => {}
         }
         self.cdc = options;
-        self.cdc_images = if options.is_some() { images } else { FeedImages::default() };
+        self.cdc_images = if options.is_some() {
+            images
+        } else {
+            FeedImages::default()
+        };
         Ok(())
     }
 }

@@ -142,7 +142,12 @@ fn cdc_extension_of_scylladb_keeps_the_supported_settings() {
             &[VALUE],
         ))
     };
-    let plan = plan_of(4, &["delta", "keys", "enabled", "true", "preimage", "full", "ttl", "600"]);
+    let plan = plan_of(
+        4,
+        &[
+            "delta", "keys", "enabled", "true", "preimage", "full", "ttl", "600",
+        ],
+    );
     assert_eq!(
         plan.feed_steps[0].cql,
         "ALTER TABLE ks.t WITH cdc = {'enabled': 'true', 'preimage': 'full', 'ttl': '600'}"

@@ -1,7 +1,9 @@
 //! Converts a change into the rows of a log table, in the form that ScyllaDB's client libraries read.
 //!
 //! The libraries ignore write timestamps. The rows are therefore ordered by timestamp, with deletions after the writes that
-//! they cover, so that applying them in order has the effect of the change.
+//! they cover, so that applying them in order has the effect of the change. Pre-images come first, and post-images last.
+
+mod images;
 
 use super::{
     CellChange, ChangeDecoder, Element, RangeBound, RawPartition, RowChange, Values, corrupt,
@@ -22,6 +24,7 @@ const TRUE: Bytes = Bytes::from_static(&[1]);
 /// The values of `cdc$operation`.
 #[derive(Debug, Clone, Copy)]
 enum Operation {
+    Preimage = 0,
     Update = 1,
     Insert = 2,
     DeleteRow = 3,
@@ -30,6 +33,7 @@ enum Operation {
     LowerExclusive = 6,
     UpperInclusive = 7,
     UpperExclusive = 8,
+    Postimage = 9,
 }
 
 /// Values with the IDs of their log columns.
@@ -120,6 +124,8 @@ impl LogRows {
 struct LogRowsWriter {
     buffer: Vec<u8>,
     rows: Vec<RowSpans>,
+    preimages: Vec<RowSpans>,
+    postimages: Vec<RowSpans>,
 }
 
 impl LogRowsWriter {
@@ -130,13 +136,17 @@ impl LogRowsWriter {
     }
 
     fn push(&mut self, clustering: Range<usize>, row: &LogRow) {
-        let values = self.put(&row.values);
-        self.rows.push(RowSpans {
+        let spans = self.put_row(clustering, row);
+        self.rows.push(spans);
+    }
+
+    fn put_row(&mut self, clustering: Range<usize>, row: &LogRow) -> RowSpans {
+        RowSpans {
             timestamp: row.timestamp,
             is_deletion: row.is_deletion,
             clustering,
-            values,
-        });
+            values: self.put(&row.values),
+        }
     }
 }
 
@@ -207,8 +217,17 @@ impl<'t> LogLayout<'t> {
     ) -> Result<LogRows, RequestError> {
         let mut key = decoder.key(&change.key)?;
         let mut out = LogRowsWriter::default();
-        for row in change.rows() {
-            self.add_row(&decoder.row(row, &mut key)?, &mut out)?;
+        for raw in change.rows() {
+            // As in ScyllaDB, the deletion of a range or a partition has no images.
+            if raw.written.is_none() {
+                continue;
+            }
+            let row = decoder.row(raw, &mut key)?;
+            let first_delta = out.rows.len();
+            self.add_row(&row, &mut out)?;
+            if let Some(images) = raw.images {
+                self.add_images(decoder, &row, images, first_delta, &mut out)?;
+            }
         }
         for entry in change.ranges() {
             let Some(range) = decoder.range(entry)? else {
@@ -238,6 +257,8 @@ impl<'t> LogLayout<'t> {
         let key = out.put(&self.key_values(0, &key));
         // The sort is stable, which keeps the two bounds of a range together.
         out.rows.sort_by_key(|row| (row.timestamp, row.is_deletion));
+        out.rows.splice(..0, out.preimages);
+        out.rows.extend(out.postimages);
         out.rows.shrink_to_fit();
         Ok(LogRows {
             time,
@@ -407,6 +428,10 @@ impl LogColumns<'_> {
         if value.is_none() || self.base_type.is_multi_cell() {
             row.set(self.deleted, TRUE);
         }
+        self.set_value(value, row)
+    }
+
+    fn set_value(&self, value: Option<&Bytes>, row: &mut LogRow) -> Result<(), RequestError> {
         match (value, self.base_type) {
             // The elements of a masked list have no paths, so they are numbered.
             (Some(list), CqlType::List(_)) => {

@@ -4,7 +4,7 @@
 //! gRPC message, an event is usually less than six times as large as its weight, and twelve times for the smallest cells.
 
 use super::ChangeDecoder;
-use super::raw::{RawPartition, stored_bytes};
+use super::raw::{RawImages, RawPartition, stored_bytes};
 use bytes::Bytes;
 use quorate_data::{DataReply, Entry, EntryKind, Position};
 use std::collections::BTreeMap;
@@ -90,13 +90,23 @@ impl PagePlan {
 
     /// A current row has no timestamps, so it grows less than a written one.
     fn current_weight(&self, key: &Bytes, row: &Entry) -> usize {
-        (key.len() + stored_bytes(row)) / 3 + self.nulls_weight + self.masks_weight
+        self.whole_row_weight(key, stored_bytes(row))
+    }
+
+    fn whole_row_weight(&self, key: &Bytes, row_bytes: usize) -> usize {
+        (key.len() + row_bytes) / 3 + self.nulls_weight + self.masks_weight
     }
 
     fn weight_without_current(&self, partition: &RawPartition) -> usize {
         let entries = partition.written.iter();
         let written: usize = entries.map(|entry| self.written_weight(entry)).sum();
-        EVENT_WEIGHT + partition.key.len() + written
+        let images: usize = partition
+            .images
+            .iter()
+            .flat_map(RawImages::sizes)
+            .map(|bytes| self.whole_row_weight(&partition.key, bytes))
+            .sum();
+        EVENT_WEIGHT + partition.key.len() + written + images
     }
 
     /// Adds a change if it fits. The first one always does, but may lose some of its current rows.

@@ -21,14 +21,37 @@ pub struct RawPartition {
     pub current_ids: Vec<(Bytes, u32)>,
     /// The time at which the current rows were read.
     pub now: NowInSeconds,
+    /// The [images](super::ChangeDecoder::add_images) of the rows, in storage order.
+    pub images: Vec<RawImages>,
+    /// See [`super::PartitionChange::lacks_images`].
+    pub lacks_images: bool,
 }
 
-/// One row of a [`RawPartition`]. At least one of its entries exists.
+/// The images of one row. An empty fragment stands for a row that does not exist.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RawImages {
+    pub(super) suffix: Bytes,
+    pub(super) before: Option<Bytes>,
+    pub(super) after: Option<Bytes>,
+    /// The time of the write, at which expiry is evaluated.
+    pub(super) now: NowInSeconds,
+}
+
+impl RawImages {
+    /// Returns the stored size of each image that the row has.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = usize> {
+        let fragments = self.before.iter().chain(&self.after);
+        fragments.map(|fragment| self.suffix.len() + fragment.len())
+    }
+}
+
+/// One row of a [`RawPartition`]. It has at least one entry, or images.
 #[derive(Debug, Clone, Copy)]
 pub struct RawRow<'a> {
     pub(super) written: Option<&'a Entry>,
     pub(super) current: Option<&'a Entry>,
     pub(super) current_id: Option<u32>,
+    pub(super) images: Option<&'a RawImages>,
     pub(super) now: NowInSeconds,
 }
 
@@ -38,6 +61,7 @@ pub struct RawRows<'a> {
     written: &'a [Entry],
     current: &'a [Entry],
     current_ids: &'a [(Bytes, u32)],
+    images: &'a [RawImages],
     now: NowInSeconds,
 }
 
@@ -59,6 +83,8 @@ impl RawPartition {
             current: Vec::new(),
             current_ids: Vec::new(),
             now: NowInSeconds(0),
+            images: Vec::new(),
+            lacks_images: false,
         }
     }
 
@@ -110,6 +136,7 @@ impl RawPartition {
             written: self.written_of(EntryKind::Static, EntryKind::Row),
             current: &self.current,
             current_ids: &self.current_ids,
+            images: &self.images,
             now: self.now,
         }
     }
@@ -147,6 +174,7 @@ impl RawRow<'_> {
             .into_iter()
             .chain(self.current)
             .map(stored_bytes)
+            .chain(self.images.into_iter().flat_map(RawImages::sizes))
             .sum()
     }
 }
@@ -156,7 +184,13 @@ impl<'a> Iterator for RawRows<'a> {
 
     fn next(&mut self) -> Option<RawRow<'a>> {
         let firsts = self.written.first().into_iter().chain(self.current.first());
-        let suffix: &'a Bytes = firsts.map(|entry| &entry.suffix).min()?;
+        let imaged = self.images.first().map(|images| &images.suffix);
+        let suffix: &'a Bytes = firsts.map(|entry| &entry.suffix).chain(imaged).min()?;
+        let images = if imaged == Some(suffix) {
+            self.images.split_off_first()
+        } else {
+            None
+        };
         let current_id = match self.current_ids {
             [(first, id), rest @ ..] if first == suffix => {
                 self.current_ids = rest;
@@ -166,6 +200,7 @@ impl<'a> Iterator for RawRows<'a> {
         };
         Some(RawRow {
             current_id,
+            images,
             written: take_if_at(&mut self.written, suffix),
             current: take_if_at(&mut self.current, suffix),
             now: self.now,

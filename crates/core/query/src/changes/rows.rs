@@ -1,7 +1,7 @@
 //! Decodes one row of a change. A row can have millions of cells, so they are never listed here.
 
 use super::raw::RawRow;
-use super::{CellChange, ChangeDecoder, Element, RowChange, Values, corrupt};
+use super::{CellChange, ChangeDecoder, Element, RowChange, RowExpiry, RowImage, Values, corrupt};
 use crate::read::rows::field_of_path;
 use bytes::Bytes;
 use quorate_cluster::Column;
@@ -70,7 +70,7 @@ impl ChangeDecoder<'_> {
         if let Some(entry) = raw.written {
             let fragment = Fragment::parse(&entry.fragment)?;
             self.respell(self.table.partition_key(), key, &fragment.spellings)?;
-            row.clustering = self.row_clustering(entry, &fragment.spellings)?;
+            row.clustering = self.row_clustering(&entry.suffix, &fragment.spellings)?;
             row.deleted_at = fragment.view.deletion().map(|deletion| deletion.deleted_at);
             row.marker = fragment.view.liveness();
             cells = self.cells(fragment);
@@ -79,10 +79,11 @@ impl ChangeDecoder<'_> {
             row.current_follows = entry.fragment.is_empty();
             row.current_id = raw.current_id;
             let clustering = if row.current_follows {
-                self.row_clustering(entry, &[])?
+                self.row_clustering(&entry.suffix, &[])?
             } else {
                 let fragment = Fragment::parse(&entry.fragment)?;
-                let clustering = self.row_clustering(entry, &fragment.spellings)?;
+                let clustering = self.row_clustering(&entry.suffix, &fragment.spellings)?;
+                row.current_expiry = self.expiry(&fragment, raw.now);
                 row.current = Some(self.current(&fragment, key, clustering.as_deref(), raw.now)?);
                 clustering
             };
@@ -90,15 +91,93 @@ impl ChangeDecoder<'_> {
                 row.clustering = clustering;
             }
         }
+        if let Some(images) = raw.images {
+            let image = |bytes: &Bytes| self.image(&images.suffix, bytes, key, images.now);
+            row.before = images.before.as_ref().map(image).transpose()?;
+            row.after = images.after.as_ref().map(image).transpose()?;
+            if raw.written.is_none() && raw.current.is_none() {
+                let spellings = match &images.before {
+                    Some(bytes) if !bytes.is_empty() => Fragment::parse(bytes)?.spellings,
+                    _ => Vec::new(),
+                };
+                row.clustering = self.row_clustering(&images.suffix, &spellings)?;
+            }
+        }
         Ok((row, cells))
+    }
+
+    /// Decodes one image of a row.
+    fn image(
+        &self,
+        suffix: &[u8],
+        bytes: &Bytes,
+        key: &Values,
+        now: NowInSeconds,
+    ) -> Result<RowImage, RequestError> {
+        if bytes.is_empty() {
+            return Ok(RowImage::default());
+        }
+        let fragment = Fragment::parse(bytes)?;
+        let clustering = self.row_clustering(suffix, &fragment.spellings)?;
+        Ok(RowImage {
+            values: Some(self.current(&fragment, key, clustering.as_deref(), now)?),
+            expiry: self.expiry(&fragment, now),
+        })
+    }
+
+    /// Returns the live elements of the lists in an image, with their positions. A masked list has none.
+    pub(super) fn list_elements(
+        &self,
+        bytes: &Bytes,
+        now: NowInSeconds,
+    ) -> Result<Vec<CellChange>, RequestError> {
+        let mut elements = Vec::new();
+        for cell in self.cells(Fragment::parse(bytes)?) {
+            let cell = cell?;
+            if matches!(cell.element, Element::Position(_))
+                && cell.value.is_some()
+                && cell
+                    .expiring
+                    .is_none_or(|expiring| !expiring.has_expired(now))
+            {
+                elements.push(cell);
+            }
+        }
+        Ok(elements)
+    }
+
+    /// Returns the expiry of a live row. A column that was not chosen can keep the row alive, but a dropped one cannot.
+    fn expiry(&self, fragment: &Fragment<'_>, now: NowInSeconds) -> Option<RowExpiry> {
+        let marker = fragment.view.liveness().map(|marker| marker.expiring);
+        let mut is_permanent = marker == Some(None);
+        let mut last = marker.flatten().map(|expiring| expiring.expiry);
+        let mut first: Option<u32> = None;
+        for cell in fragment.view.cells() {
+            let is_shown = self.columns.contains_key(&cell.column);
+            let exists = is_shown || self.omitted.contains(&cell.column);
+            if !exists || cell.state.live_value(now).is_none() {
+                continue;
+            }
+            let expiry = expiring_of(&cell).map(|expiring| expiring.expiry);
+            is_permanent |= expiry.is_none();
+            last = last.max(expiry);
+            if is_shown {
+                first = first.into_iter().chain(expiry).min();
+            }
+        }
+        let row = if is_permanent { None } else { last };
+        Some(RowExpiry {
+            first: first.or(row)?,
+            row,
+        })
     }
 
     fn row_clustering(
         &self,
-        entry: &Entry,
+        suffix: &[u8],
         spellings: &[CellRef<'_>],
     ) -> Result<Option<Values>, RequestError> {
-        let Some(framed) = entry.suffix.strip_prefix(&[EntryKind::Row.byte()]) else {
+        let Some(framed) = suffix.strip_prefix(&[EntryKind::Row.byte()]) else {
             return Ok(None);
         };
         let mut values = self.clustering(framed)?;

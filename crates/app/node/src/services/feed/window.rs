@@ -22,6 +22,7 @@ use quorate_request::Reservation;
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, NowInSeconds, ProtocolBug, RequestError};
 use std::collections::BTreeSet;
+use std::iter::from_fn;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -432,10 +433,11 @@ impl<'a, W: World> WindowReader<'a, W> {
     fn add_effect(
         &self,
         progress: &mut Progress,
-        time: u64,
-        effect: &RawPartition,
+        record: &Record,
+        mut effect: RawPartition,
     ) -> Result<(), RequestError> {
-        let rows = self.layout.rows(&self.decoder, time, effect)?;
+        self.decoder.add_images(&mut effect, &record.change)?;
+        let rows = self.layout.rows(&self.decoder, record.end.time, &effect)?;
         progress.rows += rows.count();
         progress.bytes += rows.bytes();
         progress.changes.push(rows);
@@ -457,7 +459,7 @@ impl<'a, W: World> WindowReader<'a, W> {
                 break;
             }
             let effect = RawPartition::new(record.change.key.clone(), self.apply(history, record)?);
-            self.add_effect(progress, record.end.time, &effect)?;
+            self.add_effect(progress, record, effect)?;
             held.resize_capped(held_bytes + progress.bytes)?;
         }
         Ok(())
@@ -488,9 +490,11 @@ impl<'a, W: World> WindowReader<'a, W> {
                 let repeated = MEMORY_PER_REPEATED_BYTE * pending.repeated_bytes();
                 held.resize_capped(held_bytes + progress.bytes + repeated)?;
             }
-            while let Some(effect) = pending.pop() {
+            // The effects are those of the step's last changes.
+            for (record, effect) in step.iter().rev().zip(from_fn(|| pending.pop())) {
+                debug_assert_eq!(record.end.time, effect.time);
                 let partition = RawPartition::new(effect.key, effect.entries);
-                self.add_effect(progress, effect.time, &partition)?;
+                self.add_effect(progress, record, partition)?;
             }
             // A further step would leave a hole in the run.
             if pending.dropped_time().is_some() {

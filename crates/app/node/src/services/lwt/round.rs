@@ -11,6 +11,7 @@ mod catch_up;
 mod continuation;
 mod deletions;
 mod evaluate;
+mod images;
 mod memory;
 mod prepare;
 mod propose;
@@ -343,13 +344,16 @@ impl<W: World> Rounds<W> {
         let (replies, change) =
             self.evaluate(&round_context, snapshot, &items, round_ballot.before)?;
         self.step_done(&items);
-        let Some(change) = change else {
+        let Some(mut change) = change else {
             for (item, reply) in items.iter().zip(replies) {
                 item.reply(&round_context.metadata, &promises, reply);
             }
             self.state.on_read_only_round();
             return Ok(());
         };
+        if round_context.table.options.cdc_images.is_enabled() && change.rows.has_changes() {
+            Box::pin(self.add_images(&round_context, ballot, &promises, &mut change)).await?;
+        }
         let (undecided, lacking) = Promises(&promises).open_changes();
         let kinds = items.iter().map(|item| &item.queued.request.kind);
         let plan = if only_locks(kinds, undecided, lacking) {

@@ -5,13 +5,14 @@
 
 use super::Request;
 use super::guardrails::Guardrails;
+use super::images::needs_images;
 use super::modify::WriteRunner;
 use super::row_limit::RowSizeCheck;
 use crate::World;
 use crate::context::NodeContext;
 use crate::coordinator::write_path::Writer;
 use bytes::Bytes;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, try_join_all};
 use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
 use quorate_feed::change_entries;
@@ -267,10 +268,10 @@ impl<W: World> BulkLoader<W> {
     async fn write_accepted(
         &self,
         request: &Request<'_>,
-        accepted: Accepted,
+        mut accepted: Accepted,
     ) -> Result<(), RequestError> {
         let bytes_max = self.context.config.mutation_bytes_max;
-        let plain: Vec<Mutation> = accepted
+        let mut plain: Vec<Mutation> = accepted
             .plain
             .into_iter()
             .flat_map(|mutation| {
@@ -288,6 +289,13 @@ impl<W: World> BulkLoader<W> {
         let write = self
             .writes
             .write_request(request, WriteType::UnloggedBatch, &[]);
+        let mut reads = Vec::new();
+        for batch in accepted.logged.iter_mut().chain([&mut plain]) {
+            if needs_images(&write, batch) {
+                reads.push(self.writes.images.add(request, &write, batch));
+            }
+        }
+        let _images = try_join_all(reads).await?;
         let mut logged = Vec::with_capacity(accepted.logged.len());
         for batch in accepted.logged {
             logged.push(self.writer.write_logged(&write, batch));

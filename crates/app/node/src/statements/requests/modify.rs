@@ -2,6 +2,7 @@
 
 use super::Request;
 use super::guardrails::Guardrails;
+use super::images::{ImageReader, needs_images};
 use super::report::RequestReporter;
 use super::route::key_not_supported;
 use super::row_limit::RowSizeCheck;
@@ -47,6 +48,7 @@ pub(super) struct WriteRunner<W: World> {
     row_sizes: Arc<RowSizeCheck<W>>,
     reporter: Arc<RequestReporter<W>>,
     pub(super) room: WriteRoom<W>,
+    pub(super) images: ImageReader<W>,
 }
 
 impl<W: World> WriteRunner<W> {
@@ -74,6 +76,7 @@ impl<W: World> WriteRunner<W> {
             row_sizes: row_sizes.clone(),
             reporter: reporter.clone(),
             room: WriteRoom::new(context),
+            images: ImageReader::new(context, writer, reader),
         })
     }
 
@@ -202,6 +205,11 @@ impl<W: World> WriteRunner<W> {
         let has_view_entries = self
             .writer
             .add_view_entries(&request.metadata, &mut mutations)?;
+        let _images = if needs_images(&write, &mutations) {
+            Some(Box::pin(self.images.add(request, &write, &mut mutations)).await?)
+        } else {
+            None
+        };
         let mut receipt = if !increments.is_empty() {
             let counting = self.write_request(request, WriteType::Counter, &increments);
             if mutations.is_empty() {

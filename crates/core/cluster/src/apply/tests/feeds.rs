@@ -100,7 +100,11 @@ fn invalid_cdc_settings_are_refused_by_name() {
         ),
         ("streams", &["0", "3", "128", "256"], "it must be 1, 2, 4"),
         ("streams", &["4"], "the streams of a feed cannot be altered"),
-        ("preimage", &["", "keys"], "it must be true, false or 'full'"),
+        (
+            "preimage",
+            &["", "keys"],
+            "it must be true, false or 'full'",
+        ),
         ("postimage", &["full"], "it must be true or false"),
         ("delta", &["keys"], "only 'full' is supported"),
     ] {
@@ -184,9 +188,15 @@ fn images_can_be_altered_and_end_with_their_feed() {
 
     let enabled = applied(&cluster(), &enabling);
     let altered = applied(&enabled, &configure(&[("postimage", "true")]));
-    assert_eq!(images(&altered), [("postimage", "true"), ("preimage", "full")]);
+    assert_eq!(
+        images(&altered),
+        [("postimage", "true"), ("preimage", "full")]
+    );
     assert_eq!(feed(&altered), feed(&enabled));
-    assert_eq!(images(&Metadata::decode(&altered.encode()).unwrap()), images(&altered));
+    assert_eq!(
+        images(&Metadata::decode(&altered.encode()).unwrap()),
+        images(&altered)
+    );
     let without_before = applied(&altered, &configure(&[("preimage", "false")]));
     assert_eq!(images(&without_before), [("postimage", "true")]);
     assert!(images(&applied(&altered, &enable(false))).is_empty());

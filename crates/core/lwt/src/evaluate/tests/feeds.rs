@@ -72,7 +72,7 @@ fn change_at(micros: u64) -> (u64, FeedChange) {
             key: instance().key,
             entries: row(1, micros as i64).entries,
             transaction: None,
-        images: quorate_data::field::Trailing(None),
+            images: quorate_data::field::Trailing(None),
         },
     )
 }

@@ -271,7 +271,7 @@ impl<'a, W: World> PageBuilder<'a, W> {
             self.add_with_rows(follower, lookups, &records).await?;
         } else {
             for (stream, record) in &records {
-                if self.plan.add_change(written_by(record)) == Fit::NextPage {
+                if self.plan.add_change(written_by(&self.decoder, record)?) == Fit::NextPage {
                     break;
                 }
                 self.push_change(follower, *stream, record, None);
@@ -316,7 +316,8 @@ impl<'a, W: World> PageBuilder<'a, W> {
         let counts = records
             .iter()
             .map(|(_, record)| record.change.entries.len());
-        self.reserve(ENTRY_BYTES * counts.sum::<usize>())?;
+        let images = records.iter().map(|(_, record)| memory_of_images(record));
+        self.reserve(ENTRY_BYTES * counts.sum::<usize>() + images.sum::<usize>())?;
         Ok(records)
     }
 
@@ -395,7 +396,7 @@ impl<'a, W: World> PageBuilder<'a, W> {
         while !records.is_empty() && context.now().since(started_at) < LOOKUP_TIME {
             let round = Round::new(records, lookups);
             let mut rows = self.read_round(&round).await?;
-            let (delivered, is_full) = self.add_round(follower, records, &round, &mut rows);
+            let (delivered, is_full) = self.add_round(follower, records, &round, &mut rows)?;
             round.adapt(lookups, delivered, is_full);
             if is_full {
                 break;
@@ -453,18 +454,19 @@ impl<'a, W: World> PageBuilder<'a, W> {
         records: &[(u8, Record)],
         round: &Round<'_>,
         rows: &mut [LiveRows],
-    ) -> (usize, bool) {
+    ) -> Result<(usize, bool), RequestError> {
         let mut delivered = 0;
         for ((stream, record), group) in records.iter().zip(&round.members) {
             let Some(live) = rows.get_mut(*group).filter(|live| live.changes > 0) else {
                 break;
             };
             live.changes -= 1;
-            let change = written_by(record).with_current(&live.rows, self.reads.now);
+            let change =
+                written_by(&self.decoder, record)?.with_current(&live.rows, self.reads.now);
             let stopped_at = match self.plan.add_change(change) {
                 Fit::Whole => live.stopped_at.clone(),
                 Fit::Until(suffix) => Some(position_at(&record.change.key, &suffix)),
-                Fit::NextPage => return (delivered, true),
+                Fit::NextPage => return Ok((delivered, true)),
             };
             if live.may_lack_change {
                 let token = Token::of_key(&record.change.key);
@@ -473,15 +475,27 @@ impl<'a, W: World> PageBuilder<'a, W> {
             self.push_change(follower, *stream, record, stopped_at);
             delivered += 1;
             if follower.cursor.lookup.is_some() {
-                return (delivered, true);
+                return Ok((delivered, true));
             }
         }
-        (delivered, self.lookup_bytes >= LOOKUP_BYTES)
+        Ok((delivered, self.lookup_bytes >= LOOKUP_BYTES))
     }
 }
 
-fn written_by(record: &Record) -> RawPartition {
-    RawPartition::new(record.change.key.clone(), record.change.entries.clone())
+fn written_by(decoder: &ChangeDecoder<'_>, record: &Record) -> Result<RawPartition, RequestError> {
+    let mut event = RawPartition::new(record.change.key.clone(), record.change.entries.clone());
+    decoder.add_images(&mut event, &record.change)?;
+    Ok(event)
+}
+
+/// Returns the memory of the rows that are derived from a change's images: those before it, and those after it.
+fn memory_of_images(record: &Record) -> usize {
+    let Some(images) = &record.change.images.0 else {
+        return 0;
+    };
+    let entries = images.before.iter().chain(&record.change.entries);
+    let sizes = entries.map(|entry| ENTRY_BYTES + entry.suffix.len() + entry.fragment.len());
+    2 * sizes.sum::<usize>()
 }
 
 fn memory_of(reply: &DataReply) -> usize {

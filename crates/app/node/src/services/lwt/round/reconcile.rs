@@ -52,7 +52,8 @@ impl<W: World> Rounds<W> {
         Ok(())
     }
 
-    async fn read_page(
+    /// Reads from a replica that has promised `ballot`.
+    pub(super) async fn read_page(
         &self,
         host: HostId,
         ballot: Ballot,
