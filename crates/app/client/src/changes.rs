@@ -10,7 +10,7 @@ mod reader;
 pub use error::ChangeError;
 pub use event::{
     CellChange, CellElement, Change, ChangeEvent, ChangeId, ChangePage, ChangeSchema,
-    ChangeTransaction, PartitionChange, RangeBound, RangeDeletion, RowChange,
+    ChangeTransaction, PartitionChange, RangeBound, RangeDeletion, RowChange, RowExpiry, RowImage,
 };
 pub use member::ConsumerMember;
 
@@ -127,6 +127,13 @@ impl Changes {
     pub const fn with_rows_once(mut self) -> Self {
         self.request.rows = true;
         self.request.rows_once = true;
+        self
+    }
+
+    /// Reads only the primary key and these columns. The names are case-sensitive and have no quotes. An empty list means
+    /// all columns, which is the default. A change to other columns still has an event.
+    pub fn columns(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.request.columns = names.into_iter().map(Into::into).collect();
         self
     }
 

@@ -155,7 +155,7 @@ pub use builder::ClientBuilder;
 pub use changes::{
     CellChange, CellElement, Change, ChangeError, ChangeEvent, ChangeId, ChangePage, ChangeSchema,
     ChangeStart, ChangeStream, ChangeTransaction, Changes, ConsumerMember, PartitionChange,
-    RangeBound, RangeDeletion, RowChange,
+    RangeBound, RangeDeletion, RowChange, RowExpiry, RowImage,
 };
 pub use client::Client;
 pub use cluster::{ClusterView, ColumnKind, ColumnView, KeyspaceView, NodeView, TableView};

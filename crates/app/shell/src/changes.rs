@@ -146,6 +146,7 @@ async fn connect(
         })
         .resume(cursor)
         .streams(args.streams.iter().cloned().flatten())
+        .columns(&args.columns)
         .heartbeat_timeout(args.request_timeout)
         .retry_timeout(args.retry_timeout)
         .on_retry(|error| note(&format!("warning: retrying after an error: {error}")));

@@ -9,7 +9,7 @@ use crate::proto::changes_request::Start as ProtoStart;
 use crate::values::ValueFormat;
 use crate::{convert, errors, login, proto, refusals};
 use encoder::PageEncoder;
-use quorate_cluster::{Column, Metadata, TableSchema};
+use quorate_cluster::{Column, Metadata, TableSchema, with_chosen_columns};
 use quorate_feed::{FeedError, Start, check_name};
 use quorate_query::ColumnSpec;
 use quorate_request::{ChangePage, Frontend, Subscription, decode_cursor, encode_cursor};
@@ -57,7 +57,7 @@ pub(crate) async fn serve<F: Frontend>(
 
 async fn send_pages<F: Frontend>(
     frontend: &F,
-    request: proto::ChangesRequest,
+    mut request: proto::ChangesRequest,
     caller: &Caller,
     pages: &Pages,
 ) -> Result<(), FeedError> {
@@ -66,6 +66,8 @@ async fn send_pages<F: Frontend>(
         (false, true) => ValueFormat::Typed,
         (false, false) => ValueFormat::Wire,
     };
+    let columns = std::mem::take(&mut request.columns);
+    let mut chosen: Option<Box<TableSchema>> = None;
     let mut subscription = subscription_of(&frontend.metadata(), request)?;
     caller.complete(&mut subscription.options, &subscription.held);
     let mut sent_schema: Option<Arc<TableSchema>> = None;
@@ -75,8 +77,14 @@ async fn send_pages<F: Frontend>(
         let is_schema_known = sent_schema
             .replace(page.table.clone())
             .is_some_and(|sent| Arc::ptr_eq(&sent, &page.table));
+        if !is_schema_known && !columns.is_empty() {
+            let table = with_chosen_columns(&page.table, &columns)
+                .map_err(|refused| RequestError::Invalid(refused.to_string()))?;
+            chosen = Some(Box::new(table));
+        }
+        let chosen = chosen.as_deref();
         let without_events = proto::ChangesResponse {
-            schema: (!is_schema_known).then(|| schema_of(&page.table)),
+            schema: (!is_schema_known).then(|| schema_of(chosen.unwrap_or(&page.table))),
             events: Vec::new(),
             cursor: encode_cursor(&frontend.metadata(), &page.table, &page.cursor),
             caught_up: page.is_caught_up,
@@ -85,7 +93,15 @@ async fn send_pages<F: Frontend>(
         };
         let is_last = page.is_last;
         // Boxed, so that an idle subscription does not pay for it.
-        Box::pin(send_page(page, without_events, format, caller, pages)).await?;
+        Box::pin(send_page(
+            page,
+            chosen,
+            without_events,
+            format,
+            caller,
+            pages,
+        ))
+        .await?;
         if is_last {
             break;
         }
@@ -96,13 +112,14 @@ async fn send_pages<F: Frontend>(
 /// Sends a page as one message. A message for which there is no memory is encoded again as the client reads it.
 async fn send_page(
     mut page: ChangePage,
+    chosen: Option<&TableSchema>,
     without_events: proto::ChangesResponse,
     format: ValueFormat,
     caller: &Caller,
     pages: &Pages,
 ) -> Result<(), RequestError> {
     let mut held = std::mem::take(&mut page.held);
-    let encoder = PageEncoder::new(&page, &without_events, format);
+    let encoder = PageEncoder::new(&page, &without_events, format).choosing(chosen);
     let mut writer = MessageWriter::measuring();
     encoder.write(&mut writer).await?;
     let Measured { lengths, message } = writer.finish_measuring()?;
@@ -178,5 +195,7 @@ fn schema_of(table: &TableSchema) -> proto::ChangeSchema {
             .map(|column| column.dropped_at)
             .max(),
         streams: table.options.cdc.unwrap_or_default().streams.into(),
+        has_before_images: table.options.cdc_images.has_before(),
+        has_after_images: table.options.cdc_images.postimage,
     }
 }

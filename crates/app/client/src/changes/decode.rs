@@ -2,7 +2,7 @@
 
 use super::{
     CellChange, CellElement, Change, ChangeEvent, ChangeId, ChangePage, ChangeSchema,
-    ChangeTransaction, PartitionChange, RangeBound, RangeDeletion, RowChange,
+    ChangeTransaction, PartitionChange, RangeBound, RangeDeletion, RowChange, RowExpiry, RowImage,
 };
 use crate::convert::{self, value_from_proto};
 use crate::{ColumnKind, ColumnSpec, CqlType, HostId, RequestError, Row, Value, proto};
@@ -84,6 +84,8 @@ impl Decoder {
                 descending,
                 streams: schema.streams,
                 column_dropped_at: schema.column_dropped_at,
+                has_before_images: schema.has_before_images,
+                has_after_images: schema.has_after_images,
             }),
         })
     }
@@ -122,6 +124,7 @@ impl Decoder {
         Some(PartitionChange {
             key: row_of(&self.key, partition.key),
             deleted_at: partition.deleted_at,
+            images_incomplete: partition.images_incomplete,
             ranges: partition.ranges.into_iter().map(range).collect(),
             rows: partition
                 .rows
@@ -161,7 +164,19 @@ impl Decoder {
                 .map(|current| row_of(&self.schema.columns, current.values)),
             current_follows: row.current_follows,
             current_id: row.current_id,
+            current_expiry: row.current_expiry.map(expiry_of),
+            before: row.before.map(|image| self.image(image)),
+            after: row.after.map(|image| self.image(image)),
         })
+    }
+
+    fn image(&self, image: proto::RowImage) -> RowImage {
+        RowImage {
+            row: image
+                .row
+                .map(|row| row_of(&self.schema.columns, row.values)),
+            expiry: image.expiry.map(expiry_of),
+        }
     }
 
     fn cell(&self, cell: proto::CellChange) -> Option<CellChange> {
@@ -192,6 +207,13 @@ impl Decoder {
             timestamp: cell.timestamp,
             expires_at: cell.expires_at,
         })
+    }
+}
+
+const fn expiry_of(expiry: proto::RowExpiry) -> RowExpiry {
+    RowExpiry {
+        first: expiry.first,
+        row: expiry.row,
     }
 }
 

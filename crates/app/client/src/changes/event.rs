@@ -43,6 +43,10 @@ pub struct ChangeSchema {
     pub streams: u32,
     /// When a column was last dropped, in microseconds since 1970. It may have been added again.
     pub column_dropped_at: Option<i64>,
+    /// Whether the feed has the setting `preimage`, which fills [`RowChange::before`].
+    pub has_before_images: bool,
+    /// Whether the feed has the setting `postimage`, which fills [`RowChange::after`].
+    pub has_after_images: bool,
 }
 
 /// An event of a change feed.
@@ -126,6 +130,9 @@ pub struct PartitionChange {
     pub ranges: Vec<RangeDeletion>,
     /// The static row, and then the others in clustering order.
     pub rows: Vec<RowChange>,
+    /// Whether the feed has images, but this change lacks some or all of them. It may then not list all rows that it
+    /// deletes.
+    pub images_incomplete: bool,
 }
 
 /// A deletion of the rows between two bounds, in clustering order.
@@ -173,6 +180,51 @@ pub struct RowChange {
     /// With [`Changes::with_rows_once`](crate::Changes::with_rows_once), a number that all changes of a large row in this
     /// page share. The last of them has [`Self::current`].
     pub current_id: Option<u32>,
+    /// The expiry of [`Self::current`], if it has a TTL.
+    pub current_expiry: Option<RowExpiry>,
+    /// The row before the change, if the feed has `preimage`. `None` means that it is unknown. With images, the rows that
+    /// the deletion of a range or a partition covers are listed too, without cells.
+    pub before: Option<RowImage>,
+    /// The row after the change, if the feed has `postimage`. `None` means that it is unknown.
+    pub after: Option<RowImage>,
+}
+
+/// The state of a row on one side of a change.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct RowImage {
+    /// The whole row, or `None` if it does not exist. Only the static row has values for static columns.
+    pub row: Option<Row>,
+    /// Its expiry, if it has a TTL.
+    pub expiry: Option<RowExpiry>,
+}
+
+impl RowImage {
+    /// Reads [`Self::row`] as a tuple or a struct.
+    ///
+    /// # Errors
+    /// A column is missing, null or of another type.
+    pub fn row_as<T: FromRow>(&self) -> Result<Option<T>, ClientError> {
+        self.row.as_ref().map(read_row).transpose()
+    }
+}
+
+/// The times at which a row changes without an event, in seconds since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RowExpiry {
+    /// The first time at which one of its values or the whole row expires.
+    pub first: u32,
+    /// The time at which the row ceases to exist, or `None` if a part of it has no TTL.
+    pub row: Option<u32>,
+}
+
+fn read_row<T: FromRow>(row: &Row) -> Result<T, ClientError> {
+    T::from_row(&RowRef {
+        columns: &row.columns,
+        positions: &positions(T::FIELDS, &row.columns)?,
+        cells: Cells::Decoded(row.values()),
+    })
 }
 
 impl RowChange {
@@ -181,14 +233,7 @@ impl RowChange {
     /// # Errors
     /// A column is missing, null or of another type.
     pub fn current_as<T: FromRow>(&self) -> Result<Option<T>, ClientError> {
-        let read = |row: &Row| {
-            T::from_row(&RowRef {
-                columns: &row.columns,
-                positions: &positions(T::FIELDS, &row.columns)?,
-                cells: Cells::Decoded(row.values()),
-            })
-        };
-        self.current.as_ref().map(read).transpose()
+        self.current.as_ref().map(read_row).transpose()
     }
 
     /// Returns the write to a whole column, if there is one.

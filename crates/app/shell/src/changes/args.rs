@@ -43,6 +43,9 @@ pub struct ChangesArgs {
     /// Add the current contents of each changed row
     #[arg(long)]
     pub(super) rows: bool,
+    /// Print only the primary key and these columns, such as state,total
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = column)]
+    pub(super) columns: Vec<String>,
     /// Read only these streams, such as 0-3,6
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = streams)]
     pub(super) streams: Vec<RangeInclusive<u32>>,
@@ -70,14 +73,23 @@ pub(super) struct Table {
     pub(super) name: String,
 }
 
+/// Returns a name as CQL reads it.
+fn fold(name: &str) -> String {
+    if name.starts_with('"') {
+        unquoted(name, '"')
+    } else {
+        name.to_lowercase()
+    }
+}
+
+fn column(text: &str) -> Result<String, &'static str> {
+    match text.trim() {
+        "" => Err("expected the name of a column"),
+        name => Ok(fold(name)),
+    }
+}
+
 fn table(text: &str) -> Result<Table, &'static str> {
-    let fold = |name: &str| {
-        if name.starts_with('"') {
-            unquoted(name, '"')
-        } else {
-            name.to_lowercase()
-        }
-    };
     match text.split_once('.') {
         Some((keyspace, name)) if !keyspace.is_empty() && !name.is_empty() => Ok(Table {
             keyspace: fold(keyspace),

@@ -3,7 +3,7 @@
 use crate::format::json_value;
 use quorate_client::{
     CellChange, CellElement, Change, ChangeEvent, ChangePage, ChangeSchema, ColumnKind, CqlType,
-    PartitionChange, RangeDeletion, Row, RowChange, Scalar, Value,
+    PartitionChange, RangeDeletion, Row, RowChange, RowExpiry, Scalar, Value,
 };
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -129,6 +129,9 @@ impl Lines {
                 .objects(&partition.ranges, |out, range| out.range(range, schema));
         }
         self.key("rows").objects(&partition.rows, Self::row);
+        if partition.images_incomplete {
+            self.key("images_incomplete").put(true);
+        }
     }
 
     fn range(&mut self, range: &RangeDeletion, schema: &ChangeSchema) {
@@ -159,10 +162,20 @@ impl Lines {
                 out.column(cells);
             }
         });
+        for (key, expiry_key, image) in [
+            ("before", "before_expiry", &row.before),
+            ("after", "after_expiry", &row.after),
+        ] {
+            let Some(image) = image else { continue };
+            match &image.row {
+                Some(columns) => self.key(key).columns(columns),
+                None => self.key(key).put(()),
+            }
+            self.expiry(expiry_key, image.expiry);
+        }
         match (&row.current, row.current_id) {
-            (Some(current), _) => self.key("current").columns(current),
+            (Some(current), _) => self.current(current, row.current_expiry),
             (None, Some(id)) if self.repeated.contains_key(&id) => {
-                self.key("current");
                 self.insertions.push((self.text.len(), id));
                 self.text.push(b',');
             }
@@ -170,6 +183,20 @@ impl Lines {
             (None, _) if row.current_follows => self.key("current_follows").put(true),
             (None, _) if self.has_rows => self.key("current").put(()),
             (None, _) => {}
+        }
+    }
+
+    fn current(&mut self, current: &Row, expiry: Option<RowExpiry>) {
+        self.key("current").columns(current);
+        self.expiry("current_expiry", expiry);
+    }
+
+    fn expiry(&mut self, key: &'static str, expiry: Option<RowExpiry>) {
+        if let Some(expiry) = expiry {
+            self.key(key).object(|out| {
+                out.key("first").put(expiry.first);
+                out.optional("row", expiry.row);
+            });
         }
     }
 
@@ -281,7 +308,7 @@ impl Lines {
     }
 }
 
-/// Returns the JSON of each row that earlier changes of the page lack, and that is to be printed with them.
+/// Returns the JSON fields of each row that earlier changes of the page lack, and that is to be printed with them.
 fn repeated_rows(page: &ChangePage) -> BTreeMap<u32, Vec<u8>> {
     let mut repetitions = BTreeMap::<u32, usize>::new();
     let mut repeated = BTreeMap::new();
@@ -296,7 +323,7 @@ fn repeated_rows(page: &ChangePage) -> BTreeMap<u32, Vec<u8>> {
                 None => *count += 1,
                 Some(current) if *count > 0 => {
                     let mut json = Lines::new(true);
-                    json.columns(current);
+                    json.current(current, row.current_expiry);
                     json.end(b"");
                     if *count <= REPETITIONS_MAX || *count * json.text.len() <= REPEATED_BYTES_MAX {
                         repeated.insert(id, json.text);

@@ -8,9 +8,10 @@ use crate::proto::change_event::Event;
 use crate::values::{DEPTH_MAX, ValueFormat, nested_value};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use quorate_cluster::Column;
+use quorate_cluster::{Column, TableSchema};
 use quorate_query::changes::{
-    CellChange, ChangeDecoder, Element, RangeBound, RawPartition, RawRow, RowChange, Values,
+    CellChange, ChangeDecoder, Element, RangeBound, RawPartition, RawRow, RowChange, RowExpiry,
+    RowImage, Values,
 };
 use quorate_request::{ChangeEvent, ChangePage};
 use quorate_types::RequestError;
@@ -28,7 +29,10 @@ const PARTITION_RANGES: u8 = 3;
 const PARTITION_ROWS: u8 = 4;
 const ROW_CELLS: u8 = 5;
 const ROW_CURRENT: u8 = 6;
-const CURRENT_VALUES: u8 = 1;
+const ROW_BEFORE: u8 = 40;
+const ROW_AFTER: u8 = 41;
+const IMAGE_ROW: u8 = 1;
+const ROW_VALUES: u8 = 1;
 const CELL_KEY: u8 = 2;
 const CELL_VALUE: u8 = 5;
 const VALUE_TEXT: u8 = 4;
@@ -39,6 +43,8 @@ const PARTS_PARTS: u8 = 1;
 /// The encoder of one page.
 pub(super) struct PageEncoder<'p> {
     page: &'p ChangePage,
+    /// The page's table, or the consumer's choice of its columns.
+    table: &'p TableSchema,
     without_events: &'p proto::ChangesResponse,
     decoder: ChangeDecoder<'p>,
     format: ValueFormat,
@@ -52,6 +58,13 @@ struct SplitCell<'p> {
     value: Option<(&'p CqlType, Bytes)>,
 }
 
+const fn expiry(expiry: RowExpiry) -> proto::RowExpiry {
+    proto::RowExpiry {
+        first: expiry.first,
+        row: expiry.row,
+    }
+}
+
 impl<'p> PageEncoder<'p> {
     pub(super) fn new(
         page: &'p ChangePage,
@@ -60,10 +73,23 @@ impl<'p> PageEncoder<'p> {
     ) -> Self {
         Self {
             page,
+            table: &page.table,
             without_events,
             decoder: page.decoder(),
             format,
             large_bytes: LARGE_BYTES,
+        }
+    }
+
+    /// Limits the events to some columns of the table.
+    pub(super) fn choosing(self, chosen: Option<&'p TableSchema>) -> Self {
+        match chosen {
+            Some(table) => Self {
+                table,
+                decoder: self.decoder.choosing(table),
+                ..self
+            },
+            None => self,
         }
     }
 
@@ -136,10 +162,11 @@ impl<'p> PageEncoder<'p> {
         }
         // The key comes last, because the rows have the form in which it was written.
         out.merge(&proto::PartitionChange {
-            key: self.values(self.page.table.partition_key(), key),
+            key: self.values(self.table.partition_key(), key),
             deleted_at: raw.deleted_at()?,
             ranges: Vec::new(),
             rows: Vec::new(),
+            images_incomplete: raw.lacks_images,
         });
         out.close(field);
         Ok(())
@@ -154,6 +181,10 @@ impl<'p> PageEncoder<'p> {
         let field = out.open(PARTITION_ROWS);
         let (mut row, cells) = self.decoder.open_row(raw, key)?;
         let current = row.current.take();
+        let images = [
+            (ROW_BEFORE, row.before.take()),
+            (ROW_AFTER, row.after.take()),
+        ];
         out.merge(&self.row(row));
         for cell in cells {
             let cell = self.split(cell?);
@@ -175,15 +206,32 @@ impl<'p> PageEncoder<'p> {
             out.drain().await;
         }
         if let Some(values) = current {
-            let inner = out.open(ROW_CURRENT);
-            for (column, value) in self.page.table.columns().iter().zip(values) {
-                self.write_value(out, CURRENT_VALUES, &column.cql_type, value, DEPTH_MAX)
-                    .await;
+            self.write_whole_row(out, ROW_CURRENT, values).await;
+        }
+        for (number, image) in images {
+            let Some(image) = image else { continue };
+            let inner = out.open(number);
+            if let Some(values) = image.values {
+                self.write_whole_row(out, IMAGE_ROW, values).await;
             }
+            out.merge(&proto::RowImage {
+                row: None,
+                expiry: image.expiry.map(expiry),
+            });
             out.close(inner);
         }
         out.close(field);
         Ok(())
+    }
+
+    /// Writes a field with the result of [`Self::whole_row`].
+    async fn write_whole_row(&self, out: &mut MessageWriter<'_>, number: u8, values: Values) {
+        let field = out.open(number);
+        for (column, value) in self.table.columns().iter().zip(values) {
+            self.write_value(out, ROW_VALUES, &column.cql_type, value, DEPTH_MAX)
+                .await;
+        }
+        out.close(field);
     }
 
     fn is_small(&self, part: Option<&(&CqlType, Bytes)>) -> bool {
@@ -243,13 +291,13 @@ impl<'p> PageEncoder<'p> {
 
     fn bound(&self, bound: RangeBound) -> proto::range_deletion::Bound {
         proto::range_deletion::Bound {
-            prefix: self.values(self.page.table.clustering(), bound.prefix),
+            prefix: self.values(self.table.clustering(), bound.prefix),
             inclusive: bound.is_inclusive,
         }
     }
 
     fn row(&self, row: RowChange) -> proto::RowChange {
-        let table = &self.page.table;
+        let table = self.table;
         proto::RowChange {
             is_static: row.clustering.is_none(),
             clustering: self.values(table.clustering(), row.clustering.unwrap_or_default()),
@@ -263,11 +311,25 @@ impl<'p> PageEncoder<'p> {
                 .into_iter()
                 .map(|cell| self.join(self.split(cell)))
                 .collect(),
-            current: row.current.map(|values| proto::Row {
-                values: self.values(table.columns(), values),
-            }),
+            current: row.current.map(|values| self.whole_row(values)),
             current_follows: row.current_follows,
             current_id: row.current_id,
+            before: row.before.map(|image| self.image(image)),
+            after: row.after.map(|image| self.image(image)),
+            current_expiry: row.current_expiry.map(expiry),
+        }
+    }
+
+    fn whole_row(&self, values: Values) -> proto::Row {
+        proto::Row {
+            values: self.values(self.table.columns(), values),
+        }
+    }
+
+    fn image(&self, image: RowImage) -> proto::RowImage {
+        proto::RowImage {
+            row: image.values.map(|values| self.whole_row(values)),
+            expiry: image.expiry.map(expiry),
         }
     }
 
@@ -277,8 +339,8 @@ impl<'p> PageEncoder<'p> {
     }
 
     fn try_split(&self, cell: CellChange) -> Option<SplitCell<'p>> {
-        let page: &'p ChangePage = self.page;
-        let column = page.table.columns().get(cell.column)?;
+        let table: &'p TableSchema = self.table;
+        let column = table.columns().get(cell.column)?;
         let (element, key, value_type) = match (cell.element, &column.cql_type) {
             (Element::Whole, whole) => (None, None, whole),
             (Element::Key(key), CqlType::Set(element)) => {

@@ -8,6 +8,7 @@ use super::Pages;
 use crate::admission::Unsent;
 use crate::framing::{Chunk, PREFIX_BYTES};
 use prost::Message;
+use prost::encoding::{WireType, encode_key};
 use quorate_types::RequestError;
 
 /// The size up to which the first pass keeps a message.
@@ -94,7 +95,7 @@ impl<'a> MessageWriter<'a> {
 
     /// Writes the key of a field that has a length.
     fn key(&mut self, number: u8) {
-        self.buffer.push((number << 3) | 2);
+        encode_key(number.into(), WireType::LengthDelimited, &mut self.buffer);
     }
 
     /// Writes the fields of `message` as further fields of the innermost open one.

@@ -4,7 +4,9 @@ use super::*;
 use crate::changes::writer::{CHUNK_BYTES, Measured};
 use crate::framing::PREFIX_BYTES;
 use prost::Message;
-use quorate_cluster::{Level, Metadata, Node, NodeChange, NodeState, TableSchema, Transformation};
+use quorate_cluster::{Level, Metadata, Node, NodeChange, NodeState, Transformation};
+use quorate_data::change::{Change, Images};
+use quorate_data::field::Trailing;
 use quorate_data::key::ONLY_ROW_SUFFIX;
 use quorate_data::{Cell, CellState, Entry, Row};
 use quorate_feed::{ChangeId, Cursor, Place};
@@ -41,7 +43,8 @@ fn table() -> Arc<TableSchema> {
     let mut metadata = Metadata::empty("test").apply(&first).unwrap().0;
     for text in [
         "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE ks.t (k int PRIMARY KEY, b blob, f frozen<list<text>>, l list<text>, t text)",
+        "CREATE TABLE ks.t (k int PRIMARY KEY, b blob, f frozen<list<text>>, l list<text>, t text) \
+         WITH cdc = {'enabled': true, 'preimage': true, 'postimage': true}",
     ] {
         let Plan::Schema(plan) = quorate_query::prepare(text, &metadata, None).unwrap().plan else {
             panic!("{text} is not a schema statement");
@@ -52,7 +55,7 @@ fn table() -> Arc<TableSchema> {
     metadata.table("ks", "t").unwrap().clone()
 }
 
-/// Returns a page with one change and its current row, which has a large value of each kind.
+/// Returns a page with one change, its current row and its images, which have a large value of each kind.
 fn page(blob_bytes: usize) -> ChangePage {
     let table = table();
     let text = Bytes::from("x".repeat(LARGE_BYTES));
@@ -79,8 +82,22 @@ fn page(blob_bytes: usize) -> ChangePage {
         suffix: Bytes::from_static(&ONLY_ROW_SUFFIX),
         fragment: row.encode(),
     }];
-    let partition = RawPartition::new(Bytes::from_static(&[0, 0, 0, 1]), entries.to_vec())
+    let stored = Change {
+        epoch: Epoch::NONE,
+        key: Bytes::from_static(&[0, 0, 0, 1]),
+        entries: entries.to_vec(),
+        transaction: None,
+        images: Trailing(Some(Images {
+            now: NowInSeconds(0),
+            before: Vec::new(),
+            until: None,
+        })),
+    };
+    let mut partition = RawPartition::new(stored.key.clone(), entries.to_vec())
         .with_current(&entries, NowInSeconds(0));
+    let decoder = ChangeDecoder::with_masks(&table, false);
+    decoder.add_images(&mut partition, &stored).unwrap();
+    drop(decoder);
     let change = LoggedChange {
         id: ChangeId::first_at(1),
         stream: 0,
@@ -101,8 +118,8 @@ fn page(blob_bytes: usize) -> ChangePage {
             streams: Vec::new(),
             scan: None,
             lookup: None,
-            rescans: quorate_data::field::Trailing::default(),
-            watermark_max_secs: quorate_data::field::Trailing::default(),
+            rescans: Trailing::default(),
+            watermark_max_secs: Trailing::default(),
         },
         is_caught_up: false,
         is_last: false,
@@ -159,5 +176,8 @@ async fn large_row_is_sent_in_chunks_as_the_same_message() {
         let row = &partition.rows[0];
         assert_eq!((partition.key.len(), row.cells.len()), (1, 5));
         assert_eq!(row.current.as_ref().unwrap().values.len(), 5);
+        assert_eq!(row.before, Some(proto::RowImage::default()));
+        let is_current = row.after.as_ref().unwrap().row == row.current;
+        assert!(is_current, "{format:?}");
     }
 }
