@@ -62,7 +62,7 @@ pub(crate) fn writes(run: &Run) -> anyhow::Result<()> {
 }
 
 /// Combines rounds of equal length.
-fn total(rounds: &[Cost]) -> Cost {
+pub(crate) fn total(rounds: &[Cost]) -> Cost {
     let sum = |term: fn(&Cost) -> f64| rounds.iter().map(term).sum::<f64>();
     let writes: u64 = rounds.iter().map(|round| round.writes).sum();
     Cost {

@@ -3,6 +3,7 @@
 mod backlog;
 mod costs;
 mod delay;
+mod images;
 mod retention;
 mod setup;
 
@@ -10,8 +11,9 @@ use quorate_benches::Run;
 
 type Section = fn(&Run) -> anyhow::Result<()>;
 
-const SECTIONS: [(&str, Section); 5] = [
+const SECTIONS: [(&str, Section); 6] = [
     ("writes", costs::writes),
+    ("images", images::measure),
     ("sparse", costs::sparse),
     ("idle", costs::idle),
     ("delay", delay::measure),

@@ -173,6 +173,36 @@ impl Writer {
         Ok(result.latencies.len())
     }
 
+    /// Overwrites the rows with keys below `rows` in turn, as fast as possible. Returns the number of writes.
+    pub(crate) fn overwrite(
+        &mut self,
+        rows: u64,
+        may_begin: impl FnMut(Instant) -> bool,
+    ) -> anyhow::Result<u64> {
+        let result = self.connection.drive(IN_FLIGHT, may_begin, || {
+            self.inserts.next(|serial| serial % rows)
+        })?;
+        Ok(result.latencies.len())
+    }
+
+    /// Reads the same rows of `table` in turn, as fast as possible. Returns the number of reads.
+    pub(crate) fn read(
+        &mut self,
+        table: &str,
+        rows: u64,
+        may_begin: impl FnMut(Instant) -> bool,
+    ) -> anyhow::Result<u64> {
+        let select = self
+            .connection
+            .prepare(&format!("SELECT * FROM {table} WHERE k = ?"))?;
+        let mut serial = 0;
+        let result = self.connection.drive(IN_FLIGHT, may_begin, || {
+            serial += 1;
+            select.execute(vec![number(serial % rows)])
+        })?;
+        Ok(result.latencies.len())
+    }
+
     /// Writes at a fixed rate, and returns the number of writes. `key` is called with each one's serial number.
     pub(crate) fn pace(
         &mut self,

@@ -4,6 +4,7 @@ mod access;
 mod command;
 mod driver;
 mod edges;
+mod images;
 mod mirror;
 mod named_consumers;
 mod outages;

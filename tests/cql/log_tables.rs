@@ -1,5 +1,6 @@
 //! Tests the CQL log tables of change feeds. `tests/drivers/scylla_cdc.rs` runs ScyllaDB's libraries on them.
 
+mod images;
 mod rows;
 mod schema;
 mod windows;

@@ -17,6 +17,10 @@ const IDEMPOTENT_WRITES_WITH_FEED: &[&str] = &[
     "update.feed",
     "update_using_timeout.feed",
     "delete_*.feed",
+    "insert.images",
+    "update.images",
+    "update_using_timeout.images",
+    "delete_*.images",
 ];
 const REPEATED_CHANGE: &str = "Without a key, a coordinator cannot tell a retry from a new write, so each \
     attempt is a change in the feed. Both changes store the same cells.";

@@ -14,6 +14,15 @@ const FEED: &[Move] = &[
     Shared("INSERT INTO m.reader (k, v) VALUES (0, 'first $secret')"),
     Shared("INSERT INTO m.reader (k, v) VALUES (0, 'second')"),
 ];
+/// The same two changes, with images.
+const IMAGES: &[Move] = &[
+    Shared(
+        "CREATE TABLE IF NOT EXISTS m.imaged (k int PRIMARY KEY, v text) \
+         WITH cdc = {'enabled': true, 'streams': 1, 'preimage': true, 'postimage': true$f}",
+    ),
+    Shared("INSERT INTO m.imaged (k, v) VALUES (0, 'first $secret')"),
+    Shared("INSERT INTO m.imaged (k, v) VALUES (0, 'second')"),
+];
 const OWN_FEED: &[Move] = &[
     Cql(
         "CREATE TABLE IF NOT EXISTS m.$o (k int PRIMARY KEY, v text) WITH cdc = {'enabled': true, 'streams': 1$f}",
@@ -72,6 +81,24 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         name: "rows",
         action: Run("changes m.reader --stop-at-end --from oldest --rows --retry-timeout 3"),
         prints: &[("\"current\":{\"k\":0,\"v\":\"second\"}", 2)],
+        ..READER
+    },
+    Procedure {
+        name: "columns",
+        action: Run(
+            "changes m.reader --stop-at-end --from oldest --rows --columns k --retry-timeout 3",
+        ),
+        prints: &[("\"current\":{\"k\":0}", 2), ("second", 0)],
+        ..READER
+    },
+    Procedure {
+        name: "images",
+        set_up: &[IMAGES],
+        action: Run("changes m.imaged --stop-at-end --from oldest --retry-timeout 3"),
+        prints: &[
+            ("\"before\":{\"k\":0,\"v\":\"first", 1),
+            ("\"after\":{\"k\":0,\"v\":\"second\"}", 1),
+        ],
         ..READER
     },
     Procedure {

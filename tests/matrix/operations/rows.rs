@@ -186,12 +186,14 @@ impl RowOperation {
                 seen.filter(|seen| seen == stored).unwrap_or(Seen::Pending)
             }
             // An overwrite adds changes of its own.
-            TableKind::WithFeed if site.plan.retry.is_some_and(|retry| retry.follows_overwrite) => {
+            kind if kind.has_feed()
+                && site.plan.retry.is_some_and(|retry| retry.follows_overwrite) =>
+            {
                 return Ok(None);
             }
             // So do the costly rows and their resets. `use.publish` reads that feed.
-            TableKind::WithFeed if site.plan.data.is_costly() => return Ok(None),
-            TableKind::WithFeed => {
+            kind if kind.has_feed() && site.plan.data.is_costly() => return Ok(None),
+            kind if kind.has_feed() => {
                 let Some(mut times) = feeds::changes(site, &self.table, key, "end").await? else {
                     return Ok(Some(Seen::Pending));
                 };
@@ -367,8 +369,7 @@ impl Operation for RowOperation {
             let mut parts = Vec::new();
             for key in self.written_keys(site, cell) {
                 let is_recorded = self.expired_changes.borrow().contains_key(&key);
-                if site.plan.expires_feeds && self.table.kind == TableKind::WithFeed && !is_recorded
-                {
+                if site.plan.expires_feeds && self.table.kind.has_feed() && !is_recorded {
                     let times =
                         feeds::wait_for_changes(site, &self.table, &key, "before expiry").await?;
                     self.expired_changes.borrow_mut().insert(key.clone(), times);

@@ -16,6 +16,8 @@ pub(crate) enum TableKind {
     Indexed,
     WithView,
     WithFeed,
+    /// A table whose feed has images.
+    WithImages,
     Constrained,
     /// A table with nothing but a mode. With `Off`, it is the plain table.
     Mode(TransactionalMode),
@@ -36,6 +38,7 @@ impl TableKind {
             Self::Indexed,
             Self::WithView,
             Self::WithFeed,
+            Self::WithImages,
             Self::Constrained,
         ];
         [&modes!(Off, MixedReads, Full)[..], &others].concat()
@@ -47,10 +50,15 @@ impl TableKind {
             Self::Indexed => "indexed",
             Self::WithView => "view",
             Self::WithFeed => "feed",
+            Self::WithImages => "images",
             Self::Constrained => "constrained",
             Self::Mode(TransactionalMode::Off) => "plain",
             Self::Mode(mode) => mode.name(),
         }
+    }
+
+    pub(crate) const fn has_feed(self) -> bool {
+        matches!(self, Self::WithFeed | Self::WithImages)
     }
 
     pub(crate) fn is_transactional(self) -> bool {
@@ -155,6 +163,10 @@ impl Table {
     fn option(&self) -> Option<String> {
         match self.kind {
             TableKind::WithFeed => Some("cdc = {'enabled': true, 'streams': 1}".to_owned()),
+            TableKind::WithImages => Some(
+                "cdc = {'enabled': true, 'streams': 1, 'preimage': true, 'postimage': true}"
+                    .to_owned(),
+            ),
             TableKind::Mode(mode) if self.kind.is_transactional() => {
                 Some(format!("transactional_mode = '{}'", mode.name()))
             }
@@ -267,13 +279,13 @@ impl Table {
         let select = match self.kind {
             TableKind::Indexed => self.select(" WHERE v >= 0"),
             TableKind::WithView => self.select("_by_v"),
-            TableKind::WithFeed => format!("SELECT k FROM {}_scylla_cdc_log", self.name),
+            kind if kind.has_feed() => format!("SELECT k FROM {}_scylla_cdc_log", self.name),
             _ => return Ok(None),
         };
         let rows = probe(site, node, Consistency::Quorum, &select).await?;
         Ok(Some(rows.sighting(&select, |rows| {
             partition(rows, key).is_ok_and(|rows| match self.kind {
-                TableKind::WithFeed => !rows.is_empty(),
+                kind if kind.has_feed() => !rows.is_empty(),
                 _ => has_effect(&rows),
             })
         })))

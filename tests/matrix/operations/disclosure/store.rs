@@ -58,7 +58,9 @@ impl Store {
             ""
         };
         let options = match self {
-            Self::WithFeed => " WITH cdc = {'enabled': true, 'streams': 1}",
+            Self::WithFeed => {
+                " WITH cdc = {'enabled': true, 'streams': 1, 'preimage': 'full', 'postimage': true}"
+            }
             Self::Transactional => " WITH transactional_mode = 'full'",
             Self::Plain | Self::Restored => "",
         };

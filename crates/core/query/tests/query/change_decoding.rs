@@ -47,7 +47,7 @@ fn value_text(cql_type: &CqlType, value: Option<&Bytes>) -> String {
     value.map_or("null".to_owned(), |value| format_text(cql_type, value))
 }
 
-fn values_text(columns: &[Column], values: &[Option<Bytes>]) -> String {
+pub(crate) fn values_text(columns: &[Column], values: &[Option<Bytes>]) -> String {
     let texts = columns
         .iter()
         .zip(values)

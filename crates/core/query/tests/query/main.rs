@@ -13,6 +13,7 @@ mod budget;
 mod cassandra;
 mod change_decoding;
 mod change_history;
+mod change_images;
 mod collections;
 mod composites;
 mod conditions;

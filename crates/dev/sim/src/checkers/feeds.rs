@@ -1,6 +1,7 @@
 //! Checks that a change feed has every applied write once and in order, that its consumers agree, and that they can
 //! reproduce the table.
 
+mod images;
 mod mirror;
 
 use super::receipts::ReceiptChecker;
@@ -77,6 +78,7 @@ impl FeedCheck<'_> {
             ("feed respects truncations", self.misplaced_changes()),
             ("consumers agree", self.disagreements()),
             ("feed reproduces the table", self.differences()),
+            ("images form a chain", self.broken_images()),
         ]
         .into_iter()
         .flat_map(|(guarantee, found)| {
@@ -344,6 +346,24 @@ impl FeedCheck<'_> {
             }
         }
         found
+    }
+
+    /// Checks the images of the transactional table, if its log has every write since its last TRUNCATE.
+    fn broken_images(&self) -> Vec<String> {
+        if !self.feeds.has_images
+            || self.table != FeedTable::Transactional
+            || self.feeds.enabled_late == Some(self.table)
+            || self.lacks_replica
+            || self.log.reports_loss() && self.losses.has_losses()
+        {
+            return Vec::new();
+        }
+        let changes = self
+            .log
+            .changes()
+            .filter(|(truncated, _)| *truncated == self.schema.truncated)
+            .map(|(_, change)| &change.partition);
+        images::breaks(changes, self.contents)
     }
 
     fn differences(&self) -> Vec<String> {

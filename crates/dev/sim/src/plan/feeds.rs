@@ -27,6 +27,8 @@ pub struct FeedPlan {
     pub enabled_late: Option<FeedTable>,
     /// Whether the clocks agree within 50 ms, instead of 200 ms.
     pub has_close_clocks: bool,
+    /// Whether the feeds have `preimage` and `postimage`.
+    pub has_images: bool,
 }
 
 impl Plan {
@@ -51,6 +53,7 @@ impl Plan {
             truncated: rng.pick(&choices).copied().flatten(),
             enabled_late: rng.pick(&choices).copied().flatten(),
             has_close_clocks: rng.chance(0.7),
+            has_images: Rng::stream(seed, "feed images", 0).chance(0.7),
         };
         // The schema workload adds columns to these tables.
         let tables = FeedTable::EVERY.map(|table| TablePlan {

@@ -65,6 +65,7 @@ impl Scenario {
             truncated: None,
             enabled_late: is_enabled_late.then_some(FeedTable::Plain),
             has_close_clocks: true,
+            has_images: false,
         };
         let plan = self.with_default_timing(plan);
         Plan {

@@ -38,8 +38,10 @@ fn has_feed(metadata: &Metadata, table: FeedTable) -> bool {
 
 fn feed_option(plan: FeedPlan) -> String {
     format!(
-        "cdc = {{'enabled': true, 'streams': {}, 'ttl': {}}}",
-        plan.streams, plan.ttl_secs
+        "cdc = {{'enabled': true, 'streams': {}, 'ttl': {}, 'preimage': {images}, 'postimage': {images}}}",
+        plan.streams,
+        plan.ttl_secs,
+        images = plan.has_images
     )
 }
 

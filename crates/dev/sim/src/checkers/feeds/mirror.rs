@@ -83,7 +83,7 @@ fn partition_of(change: &PartitionChange) -> i64 {
     integer_at(&change.key, 0).expect("the partition key is an integer")
 }
 
-fn row_keys(change: &PartitionChange) -> impl Iterator<Item = (i64, i64)> {
+pub(super) fn row_keys(change: &PartitionChange) -> impl Iterator<Item = (i64, i64)> {
     change.rows.iter().map(|row| {
         let clustering = row
             .clustering
