@@ -16,8 +16,8 @@ pub(crate) fn measure(run: &Run) -> anyhow::Result<()> {
     let mut bench = Bench::start(&[])?;
     let mut feed = bench.table("bench.feed", "true", Quorum)?;
     let mut images = bench.table("bench.images", IMAGES, Quorum)?;
-    bench.cost(|| feed.overwrite(ROWS, up_to(ROWS)))?;
-    bench.cost(|| images.overwrite(ROWS, up_to(ROWS)))?;
+    bench.cost(|| feed.overwrite(ROWS, up_to(ROWS as usize)))?;
+    bench.cost(|| images.overwrite(ROWS, up_to(ROWS as usize)))?;
     let mut writes = Vec::new();
     let mut reads = Vec::new();
     let mut imaged = Vec::new();

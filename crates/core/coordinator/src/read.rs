@@ -542,7 +542,10 @@ impl Read {
         }
         // R7 resolve: digests agree, or reconcile.
         match merge_replies(&self.command, &replies) {
-            Ok(merged) => self.repair(&hosts, merged.reply, merged.repairs, effects),
+            Ok(mut merged) => {
+                merged.reply.is_partial = replies.iter().any(|reply| reply.is_partial);
+                self.repair(&hosts, merged.reply, merged.repairs, effects);
+            }
             Err(corruption) => {
                 let error =
                     RequestError::Server(format!("a replica sent a corrupt row: {corruption}"));

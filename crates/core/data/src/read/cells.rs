@@ -54,6 +54,14 @@ impl CellSelection {
         })
     }
 
+    /// Returns the part after the last, which has no cells. It serves a reader that has no use for a large row.
+    pub fn empty_part(whole_bytes_max: usize) -> Arc<Self> {
+        Arc::new(Self::Part {
+            index: PARTS,
+            whole_bytes_max: u32::try_from(whole_bytes_max).unwrap_or(u32::MAX),
+        })
+    }
+
     /// Returns a selection of columns and elements, which may be given in any order.
     pub fn of_columns(mut whole: Vec<ColumnId>, mut elements: Vec<(ColumnId, Bytes)>) -> Self {
         whole.sort_unstable();

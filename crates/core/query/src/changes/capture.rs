@@ -8,7 +8,9 @@ use super::raw::{deleted_at, merged_entries};
 use bytes::Bytes;
 use quorate_data::change::{Change, Images};
 use quorate_data::field::Field;
+use quorate_data::key::header_suffix;
 use quorate_data::memory::MemoryTable;
+use quorate_data::read::CellSelection;
 use quorate_data::{
     DataReply, Entry, EntryKind, FragmentView, Limits, Mutation, PartitionData, Position,
     ReadCommand, ReadTarget, partition,
@@ -63,6 +65,8 @@ impl<'w> ImageRead<'w> {
         command.slices = self.lookup.slices_after(self.after.as_ref());
         command.after.clone_from(&self.after);
         command.limits.rows = Limits::ROWS_MAX;
+        // A row can be far larger than any image, and each write to it would otherwise transfer it.
+        command.cells = Some(CellSelection::empty_part(IMAGES_BYTES_MAX));
         Some(command)
     }
 
@@ -78,6 +82,13 @@ impl<'w> ImageRead<'w> {
 
     /// Adds the reply to that command.
     pub fn add(&mut self, mut reply: DataReply) -> Result<(), RequestError> {
+        if reply.is_partial {
+            // The reply does not say which of its rows lacks its cells.
+            let last = self.after.take().map(|stop| stop.suffix);
+            self.images.end_at(&last.unwrap_or_default());
+            self.replies += 1;
+            return Ok(());
+        }
         self.lookup.continue_reply(self.after.as_ref(), &mut reply);
         self.after = reply.stopped_at.filter(|stop| stop.suffix != Position::END);
         self.replies += 1;
@@ -111,7 +122,7 @@ impl<'w> ImageRead<'w> {
             }
             // A reply has the static row whatever its slices are.
             Some(EntryKind::Static) => {
-                let header = self.written(&quorate_data::key::header_suffix());
+                let header = self.written(&header_suffix());
                 header.map_or(Ok(None), deleted_at)?.is_some()
             }
             Some(EntryKind::Row) => {

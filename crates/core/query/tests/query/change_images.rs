@@ -274,3 +274,23 @@ fn round_without_room_is_split_until_its_only_change_can_lack_images() {
     assert_eq!(added.unwrap(), RoundImages::Added);
     assert!(decode(&db, &changes_of(&alone).next().unwrap()).lacks_images);
 }
+
+#[test]
+fn row_that_exceeds_an_image_is_not_transferred() {
+    let mut db = database();
+    let value = "x".repeat(2 << 20);
+    apply(
+        &mut db,
+        &format!("INSERT INTO t (k, c, v) VALUES (1, 1, '{value}')"),
+    );
+    let update = "UPDATE t SET w = 2 WHERE k = 1 AND c = 1";
+    let write = mutation(&mut db, update);
+    let mut read = ImageRead::new(&write, NowInSeconds(db.now));
+    let mut reply = db.reply(&read.next_command().unwrap());
+    assert!(reply.bytes() < 100, "{} bytes", reply.bytes());
+    // The coordinator keeps this flag, but the merge of the test database does not.
+    reply.is_partial = true;
+    read.add(reply).unwrap();
+    assert_eq!(read.next_command(), None);
+    assert!(!read.finish().covers(&write.entries[0].suffix));
+}

@@ -40,8 +40,9 @@ impl<W: World> Rounds<W> {
                 .row_memory
                 .charge(received)
                 .ok_or_else(|| RoundError::Unreadable(LOW_MEMORY.to_owned()))?;
-            read.add(merge_replies(&command, &pages)?.reply)
-                .map_err(failed)?;
+            let mut merged = merge_replies(&command, &pages)?.reply;
+            merged.is_partial = pages.iter().any(|page| page.is_partial);
+            read.add(merged).map_err(failed)?;
         }
         let stored = read.finish();
         let (undecided, _) = Promises(promises).open_changes();
