@@ -98,7 +98,7 @@ fn concurrent_transactions_have_exact_images_on_a_replica_that_missed_writes() -
         let client = shop(cluster, 3, &statements).await?;
         cluster.stop(3).await?;
         try_join_all((0..WRITERS).map(|_| add_to_both(&client, TIMES))).await?;
-        cluster.start(3).await?;
+        cluster.start(3)?;
         cluster.wait_until_ready().await?;
         cluster.stop(2).await?;
         try_join_all((0..WRITERS).map(|_| add_to_both(&client, TIMES))).await?;
