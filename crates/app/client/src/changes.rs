@@ -55,6 +55,7 @@ pub struct Changes {
     heartbeat_timeout: Duration,
     retry_timeout: Duration,
     lease: Duration,
+    is_exclusive: bool,
     on_retry: Option<Callback<RetryObserver>>,
 }
 
@@ -91,6 +92,7 @@ impl Client {
             heartbeat_timeout: Duration::from_secs(20),
             retry_timeout: Duration::from_mins(1),
             lease: Duration::from_secs(30),
+            is_exclusive: false,
             on_retry: None,
         }
     }
@@ -155,6 +157,13 @@ impl Changes {
     /// is 30 seconds. Processing a page must take less than half of it.
     pub const fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
+        self
+    }
+
+    /// Makes a [member](Self::join) read all streams, or wait until it can. The other members are then standbys. This
+    /// suits an output that stores the cursor itself; see [`ConsumerMember::seek`].
+    pub const fn exclusive(mut self) -> Self {
+        self.is_exclusive = true;
         self
     }
 

@@ -8,7 +8,7 @@
 use crate::{Cursor, FeedError, Place, Rescan, Resume};
 use bytes::Bytes;
 use quorate_data::field::{ByteReader, DecodeError, Field, Trailing, fields};
-use quorate_types::{Epoch, RequestError, TableId};
+use quorate_types::{Epoch, ProtocolBug, RequestError, TableId};
 use std::ops::RangeInclusive;
 
 /// The allowed lengths of a lease, and the default.
@@ -66,12 +66,13 @@ struct Member {
     confirmed_fence: u64,
     /// The streams that it may still be reading. They include the assigned ones.
     held: Vec<u8>,
+    is_exclusive: bool,
 }
 
 fields! {
     Group { name, role, retention_secs, table, feed, truncated, scan, streams, members, last_fence }
     Progress { place, epoch, rescans, watermark_max_secs, resolved_micros }
-    Member { id, expires_micros, fence, assigned, confirmed_fence, held }
+    Member { id, expires_micros, fence, assigned, confirmed_fence, held, is_exclusive }
 }
 
 /// A member's periodic request. Repeating it is safe.
@@ -89,6 +90,8 @@ pub struct MemberSync {
     pub lease_secs: u32,
     /// Whether the member gives up its streams.
     pub is_leaving: bool,
+    /// Whether the member takes all streams or none. It applies when the member joins.
+    pub is_exclusive: bool,
 }
 
 /// The reply to a [`MemberSync`].
@@ -235,8 +238,10 @@ impl Group {
         now_micros: u64,
     ) -> Result<Assignment, FeedError> {
         // The caller's own lease can be renewed late, as long as no other member has ended it.
-        self.members
-            .retain(|member| member.id == sync.member || member.is_live(now_micros));
+        let ends_all_leases = sync.fence == 0 && ProtocolBug::JoinEndsLeases.is_injected();
+        self.members.retain(|member| {
+            member.id == sync.member || member.is_live(now_micros) && !ends_all_leases
+        });
         let position = self
             .members
             .iter()
@@ -254,6 +259,7 @@ impl Group {
             None => {
                 let member = Member {
                     id: sync.member.clone(),
+                    is_exclusive: sync.is_exclusive,
                     ..Member::default()
                 };
                 (self.members.len(), member)
@@ -277,7 +283,7 @@ impl Group {
                 .as_ref()
                 .is_some_and(|cursor| cursor.lookup.is_some());
             if !is_within_change {
-                let share = self.share(rank, truncated);
+                let share = self.share(&member, rank, truncated);
                 self.rebalance(&mut member, share, now_micros);
             }
         }
@@ -314,10 +320,15 @@ impl Group {
     }
 
     /// Returns the number of streams that a member should have, while it is taken out of `members`.
-    fn share(&self, rank: usize, truncated: Epoch) -> usize {
+    fn share(&self, member: &Member, rank: usize, truncated: Epoch) -> usize {
+        if member.is_exclusive && self.members.iter().any(|other| !other.held.is_empty()) {
+            return 0;
+        }
         let streams = self.streams.len();
+        let is_exclusive =
+            member.is_exclusive || self.members.iter().any(|other| other.is_exclusive);
         // The end of a scan and a TRUNCATE concern the whole table. Only one member can order them with all changes.
-        let sharers = if self.is_scanning() || self.truncated < truncated {
+        let sharers = if is_exclusive || self.is_scanning() || self.truncated < truncated {
             1
         } else {
             self.members.len() + 1

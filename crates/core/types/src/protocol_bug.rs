@@ -161,6 +161,10 @@ pub enum ProtocolBug {
     WindowBeyondHead,
     /// The current rows of a change are delivered although they lack the change.
     RowsWithoutWriteBack,
+    /// The image from before a change already has its write.
+    BeforeImageHasWrite,
+    /// A member that joins a named consumer takes streams whose leases have not ended.
+    JoinEndsLeases,
     /// A node that adopts another metadata history keeps its records of a movement in the discarded one.
     KeepForkedMovement,
     /// A coordinator keeps to the usual leader of a partition, although that cannot reach a majority.

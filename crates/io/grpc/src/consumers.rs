@@ -31,6 +31,7 @@ pub(crate) async fn sync<F: Frontend>(
         resolved_micros: message.resolved,
         lease_secs: message.lease_secs,
         is_leaving: message.leave,
+        is_exclusive: message.exclusive,
     });
     let start = start_of(&metadata, message.start.unwrap_or_default())?;
     let request = ConsumerRequest {

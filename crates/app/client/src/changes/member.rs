@@ -23,7 +23,8 @@ const ATTEMPTS_PER_LEASE: u32 = 4;
 /// A member of a named consumer, from [`Changes::join`].
 ///
 /// A page counts as processed when [`Self::try_next`] is called again, or [`Self::acknowledge`]. Each event is therefore
-/// processed at least once. Only these calls renew the lease, so that a member that hangs loses its streams.
+/// processed at least once. Only these calls and [`Self::renew`] renew the lease, so that a member that hangs loses
+/// its streams.
 #[must_use = "a member keeps its streams only while it is read"]
 pub struct ConsumerMember {
     options: Changes,
@@ -83,6 +84,7 @@ impl Changes {
             member: Uuid::new_v4().to_string(),
             lease_secs: u32::try_from(self.lease.as_secs().max(1)).unwrap_or(u32::MAX),
             start: Some(proto::ConsumerStart { start }),
+            exclusive: self.is_exclusive,
             ..Default::default()
         };
         let mut member = ConsumerMember {
@@ -148,6 +150,31 @@ impl ConsumerMember {
             return Ok(());
         }
         self.sync().await
+    }
+
+    /// Renews the lease without acknowledging the last page, whose processing takes long. The member keeps its streams.
+    ///
+    /// # Errors
+    /// [`ChangeError::LeaseLost`] if another member may process the page too.
+    pub async fn renew(&mut self) -> Result<(), ChangeError> {
+        if self.has_ended || self.request.fence == 0 {
+            return Ok(());
+        }
+        // A new assignment is offered again at the next sync, and the old streams stay with the member until then.
+        let request = self.request.clone();
+        let (assignment, sent_at) = self.call(&request).await?;
+        self.lease_end = sent_at + Duration::from_millis(assignment.lease_left_millis);
+        Ok(())
+    }
+
+    /// Discards the last page, and continues after `cursor`, which is acknowledged instead. An output that stores the
+    /// cursors of an [exclusive](Changes::exclusive) member calls this whenever the [fence](Self::fence) has changed.
+    pub fn seek(&mut self, cursor: String) {
+        if !self.assignment.streams.is_empty() {
+            self.returned = None;
+            self.request.cursor = cursor;
+            self.open_streams();
+        }
     }
 
     /// Gives up the member's streams, so that the others need not wait for its lease. The last page is delivered again,

@@ -75,6 +75,24 @@ fn stream_moves_only_after_its_member_has_named_the_new_fence() {
 }
 
 #[test]
+fn exclusive_member_gets_all_streams_or_none() {
+    let (mut group, mut first, second) = shared();
+    let joining = MemberSync {
+        is_exclusive: true,
+        ..request("c", &Assignment::default())
+    };
+    let standby = group.sync(&joining, Epoch::NONE, SECOND).unwrap();
+    let released = sync(&mut group, "b", &second);
+    assert_eq!(sync(&mut group, "b", &released).cursor, None);
+    assert_eq!(sync(&mut group, "c", &standby).cursor, None);
+    first = sync(&mut group, "a", &first);
+    assert_eq!(streams_of(&first), [0, 1, 2, 3]);
+
+    let successor = group.sync(&request("c", &standby), Epoch::NONE, 40 * SECOND);
+    assert_eq!(streams_of(&successor.unwrap()), [0, 1, 2, 3]);
+}
+
+#[test]
 fn member_whose_streams_were_taken_cannot_acknowledge() {
     let (mut group, first, second) = shared();
     let early = group.sync(&request("b", &second), Epoch::NONE, 31 * SECOND);
