@@ -207,6 +207,8 @@ const FEED_BUGS: &[NamedBug] = &[
     ("skip-expired", ProtocolBug::SkipExpired),
     ("rows-without-write-back", ProtocolBug::RowsWithoutWriteBack),
     ("window-beyond-head", ProtocolBug::WindowBeyondHead),
+    ("before-image-has-write", ProtocolBug::BeforeImageHasWrite),
+    ("join-ends-leases", ProtocolBug::JoinEndsLeases),
 ];
 
 /// The remaining protocol bugs that the simulator detects.

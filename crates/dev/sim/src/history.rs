@@ -2,6 +2,7 @@
 //! observations of the nodes. Times are virtual microseconds since the start of the run.
 
 pub mod feeds;
+pub(crate) mod members;
 pub mod transactions;
 
 use crate::plan::COLUMNS;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_data::change::{Change, Images};
 use quorate_data::memory::MemoryTable;
 use quorate_data::{Entry, EntryKind, Mutation, ReadCommand, ReadTarget, partition};
-use quorate_types::{NowInSeconds, RequestError};
+use quorate_types::{NowInSeconds, ProtocolBug, RequestError};
 use std::collections::BTreeSet;
 
 /// Returns the fragment of a row in a sorted list, or an empty one.
@@ -52,6 +52,9 @@ impl ChangeDecoder<'_> {
         // Merging by timestamp, as a replica does, makes a write that has lost leave its row unchanged.
         let mut table = MemoryTable::default();
         load(&mut table, &write, images.before.clone());
+        if ProtocolBug::BeforeImageHasWrite.is_injected() {
+            table.apply(&write);
+        }
         let before = self.live_rows_in(&table, &write, images.now)?;
         table.apply(&write);
         let after = self.live_rows_in(&table, &write, images.now)?;

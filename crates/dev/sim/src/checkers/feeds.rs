@@ -79,6 +79,7 @@ impl FeedCheck<'_> {
             ("consumers agree", self.disagreements()),
             ("feed reproduces the table", self.differences()),
             ("images form a chain", self.broken_images()),
+            ("members share the streams", self.member_findings()),
         ]
         .into_iter()
         .flat_map(|(guarantee, found)| {
@@ -364,6 +365,15 @@ impl FeedCheck<'_> {
             .filter(|(truncated, _)| *truncated == self.schema.truncated)
             .map(|(_, change)| &change.partition);
         images::breaks(changes, self.contents)
+    }
+
+    /// Leases rest on the clocks, and on the row that records them.
+    fn member_findings(&self) -> Vec<String> {
+        if self.table != FeedTable::Plain || self.plan.has_wrong_clocks || self.losses.has_losses()
+        {
+            return Vec::new();
+        }
+        self.history.members.findings.clone()
     }
 
     fn differences(&self) -> Vec<String> {

@@ -1,6 +1,7 @@
 //! The history of the feed workload: the writes, the outboxes that stored them, and the events that consumers received.
 
 use super::integer;
+use super::members::MemberHistory;
 use super::transactions::TransactionOutcome;
 use bytes::Bytes;
 use quorate_data::Mutation;
@@ -142,6 +143,7 @@ pub(crate) struct FeedHistory {
     pub(crate) unordered_times: Vec<u64>,
     /// The number of changes in the logs at the end.
     pub(crate) published: usize,
+    pub(crate) members: MemberHistory,
 }
 
 impl FeedHistory {

@@ -29,6 +29,8 @@ pub struct FeedPlan {
     pub has_close_clocks: bool,
     /// Whether the feeds have `preimage` and `postimage`.
     pub has_images: bool,
+    /// The number of members of a named consumer of the plain table.
+    pub members: u64,
 }
 
 impl Plan {
@@ -54,6 +56,7 @@ impl Plan {
             enabled_late: rng.pick(&choices).copied().flatten(),
             has_close_clocks: rng.chance(0.7),
             has_images: Rng::stream(seed, "feed images", 0).chance(0.7),
+            members: Rng::stream(seed, "feed members", 0).below(4),
         };
         // The schema workload adds columns to these tables.
         let tables = FeedTable::EVERY.map(|table| TablePlan {

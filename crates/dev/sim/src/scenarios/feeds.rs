@@ -66,6 +66,7 @@ impl Scenario {
             enabled_late: is_enabled_late.then_some(FeedTable::Plain),
             has_close_clocks: true,
             has_images: false,
+            members: 0,
         };
         let plan = self.with_default_timing(plan);
         Plan {

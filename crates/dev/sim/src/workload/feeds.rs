@@ -3,6 +3,7 @@
 
 mod consumer;
 mod final_state;
+mod member;
 mod writer;
 
 pub(crate) use consumer::Consumer;
@@ -18,6 +19,7 @@ use crate::phases::joined;
 use crate::plan::FeedPlan;
 use crate::rng::Rng;
 use futures_util::future::join_all;
+use member::Member;
 use quorate_cluster::Metadata;
 use quorate_feed::Start;
 use quorate_request::Frontend;
@@ -112,6 +114,11 @@ pub(crate) async fn work(
     for (number, consumer) in (0..).zip(&consumers) {
         let rng = Rng::stream(cluster.plan().seed, "consumer", number);
         tasks.push(joined(cluster, consumer.clone().work(rng, stopped.clone())));
+    }
+    for number in 0..plan.members {
+        let rng = Rng::stream(cluster.plan().seed, "member", number);
+        let member = Member::new(cluster, plan, number);
+        tasks.push(joined(cluster, member.work(rng, stopped.clone())));
     }
     let enabling = plan
         .enabled_late

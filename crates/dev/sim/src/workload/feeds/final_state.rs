@@ -1,5 +1,6 @@
 //! Collects the tables and their feeds after the faults, and passes them to the checker.
 
+use super::member::Member;
 use super::{Consumer, define, enabling_statement};
 use crate::checkers::feeds::FeedCheck;
 use crate::checkers::{Violation, full_scan};
@@ -155,6 +156,11 @@ pub(crate) async fn finish(
     }
     wait_until_unlocked(cluster).await?;
     wait_until_published(cluster).await?;
+    // A lease from a wrong clock can last for hours.
+    if plan.members > 0 && !cluster.plan().has_wrong_clocks {
+        let last = Member::new(cluster, plan, plan.members);
+        last.take_over(random_node()).await?;
+    }
     let level = cluster.full_read_level();
     let lacks_replica = level != ConsistencyLevel::All;
     consumers.retain(|consumer| !(lacks_replica && consumer.is_scanning()));
