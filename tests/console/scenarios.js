@@ -348,11 +348,21 @@ function tasks(scenario) {
 
 function feed(scenario, index) {
   const stall = { blocked_streams: 3, blocked_by: "no_log_majority", outbox_age_secs: 95 };
+  const consumer = {
+    name: "search",
+    members: [{ id: "a", streams: [0, 1, 2, 3, 4, 5, 6, 7] }],
+    pending: 12,
+    lag_secs: 1,
+    retention_secs: 604800,
+    scanning: false,
+    expired: false,
+  };
   const faults = [
     { ...stall, full_nodes: [address(0)], outbox_bytes: 3 * GIB, error: MARKUP },
     { consumer_lag_secs: 72000 },
     stall,
     { outbox_age_secs: 70, consumers: 0, consumer_lag_secs: 0, consumer_node: null },
+    { named_consumers: [{ ...consumer, members: [], lag_secs: 3600 }] },
   ];
   const { keyspace, table: name } = table(scenario, index);
   return {
@@ -373,6 +383,7 @@ function feed(scenario, index) {
     consumer_lag_secs: 1,
     consumer_ttl_secs: 86400,
     consumer_node: address(1),
+    named_consumers: [consumer],
     ...(scenario === "broken" && faults[index]),
   };
 }
@@ -552,7 +563,7 @@ function sections(scenario, query) {
       rows_scanned: 52000,
       tombstones: 0,
     })),
-    feeds: some(4, 100, (index) => feed(scenario, index)).slice(0, query.has("table") ? 1 : undefined),
+    feeds: some(5, 100, (index) => feed(scenario, index)).slice(0, query.has("table") ? 1 : undefined),
     clients: some(3, 48, (index) => ({
       address: `10.0.8.14:${50000 + index}`,
       protocol: "cql",

@@ -111,8 +111,10 @@ test("change feeds show their backlog, its cause and a lagging consumer", async 
   await open(page, "broken", "tables");
   const feeds = rows(page, "Change feeds");
   await expect(feeds).toContainText(["Outbox full3 GiB1.6 min", /Consumer lagging.*20 h of 1 d/, "Stalled", "Behind"]);
+  await expect(feeds.last()).toContainText("Consumer stopped");
   await button(feeds.first(), "Details").click();
   await expect(feeds.first()).toContainText("The log lacks a majority of its replicas");
+  await expect(feeds.first()).toContainText("Consumer searchMembers: 1. Pending: 12.");
   await expect(feeds.first()).toContainText(MARKUP);
   await page.screenshot({ path: `${project.outputDir}/feeds.png`, fullPage: true });
   await expectAccessible(page);

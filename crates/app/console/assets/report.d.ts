@@ -354,6 +354,17 @@ export interface Feed extends InTable {
   consumer_lag_secs: number;
   consumer_ttl_secs: number;
   consumer_node: string | null;
+  named_consumers: NamedConsumer[];
+}
+
+export interface NamedConsumer {
+  name: string;
+  members: { id: string; streams: number[] }[];
+  pending: number;
+  lag_secs: number;
+  retention_secs: number;
+  scanning: boolean;
+  expired: boolean;
 }
 
 export interface Setting {

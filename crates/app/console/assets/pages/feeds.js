@@ -1,15 +1,16 @@
-// The change feeds on the Tables page: their backlogs and their slowest consumers.
+// The change feeds on the Tables page: their backlogs, their slowest consumers and their named ones.
 
 import * as format from "../format.js";
 import { table } from "../table.js";
 import { badge, facts, meter, nodeLink, tableLink } from "../widgets.js";
 
-/** @import { Feed } from "../report.js" */
+/** @import { Feed, NamedConsumer } from "../report.js" */
 /** @import { Tone } from "../widgets.js" */
 
 // The thresholds of the health checks.
 const OUTBOX_AGE_SECS = 60;
 const CONSUMER_LAG_SHARE = 0.75;
+const STOPPED_LAG_SECS = 600;
 
 /** @type {Record<string, string>} */
 const BLOCKERS = {
@@ -24,19 +25,37 @@ const lagMax = (feed) => feed.consumer_ttl_secs || feed.ttl_secs;
 /** @param {Feed} feed */
 const lagShare = (feed) => feed.consumer_lag_secs / lagMax(feed);
 
+/** @type {(feed: Feed, consumer: NamedConsumer) => boolean} */
+const isStopped = (feed, consumer) =>
+  consumer.members.length === 0 && consumer.lag_secs >= Math.min(STOPPED_LAG_SECS, Math.floor(feed.ttl_secs / 2));
+
+/** @param {NamedConsumer} consumer */
+const isLagging = (consumer) => consumer.lag_secs > CONSUMER_LAG_SHARE * consumer.retention_secs;
+
+/** @param {NamedConsumer} consumer */
+function describe(consumer) {
+  if (consumer.expired) return "Its changes have expired";
+  const lag = `${format.seconds(consumer.lag_secs)} of ${format.seconds(consumer.retention_secs)}`;
+  const scan = consumer.scanning ? "Scanning. " : "";
+  return `${scan}Members: ${consumer.members.length}. Pending: ${format.number(consumer.pending)}. Lag: ${lag}.`;
+}
+
 /** @type {(feed: Feed) => [Tone, string]} */
 function state(feed) {
   if (feed.full_nodes.length > 0) return ["critical", "Outbox full"];
+  if (feed.named_consumers.some((consumer) => consumer.expired)) return ["critical", "Consumer expired"];
   if (feed.blocked_by) return ["warning", "Stalled"];
   if (feed.outbox_age_secs > OUTBOX_AGE_SECS) return ["warning", "Behind"];
-  return lagShare(feed) > CONSUMER_LAG_SHARE ? ["warning", "Consumer lagging"] : ["good", "Healthy"];
+  if (feed.named_consumers.some((consumer) => isStopped(feed, consumer))) return ["warning", "Consumer stopped"];
+  const lags = lagShare(feed) > CONSUMER_LAG_SHARE || feed.named_consumers.some(isLagging);
+  return lags ? ["warning", "Consumer lagging"] : ["good", "Healthy"];
 }
 
 /** @param {Feed[]} rows */
 export function feedTable(rows) {
   return table({
     title: "Change feeds",
-    note: rows[0] && "Backlogs are estimates, and include all replicas. Only connected gRPC consumers are shown.",
+    note: rows[0] && "Backlogs are estimates, and include all replicas. Named consumers are in the details.",
     rows,
     id: format.tableName,
     pageRows: 5,
@@ -68,6 +87,7 @@ export function feedTable(rows) {
         Published: format.number(feed.published),
         Delivered: format.number(feed.delivered),
         "Slowest consumer on": feed.consumer_node && nodeLink(feed.consumer_node),
+        ...Object.fromEntries(feed.named_consumers.map((named) => [`Consumer ${named.name}`, describe(named)])),
       }),
   });
 }
