@@ -7,7 +7,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo dev tour server test test-programs test-optimized other-targets test-release qualify check build optimized install package image arm64 dist kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
+.PHONY: help demo dev tour server test test-programs test-optimized other-targets test-release qualify check build kafka optimized install package image arm64 dist kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
 IN_MIRROR := scripts/mirror.sh
@@ -47,15 +47,20 @@ server: setup ## the development build, which make demo, make dev and make test 
 build: rocksdb ## the release binary, its symbols beside it; prints where
 	@$(RELEASE_STEP) scripts/release.sh
 
+kafka: setup ## the program for `quorate changes --to kafka://`, which make install then includes
+	@$(IN_MIRROR) bash -c 'cargo build --release -p quorate-kafka && \
+		install -D --strip "$$CARGO_TARGET_DIR/release/quorate-kafka" "$(DIST)/quorate-kafka"'
+
 install: build ## put `quorate` on the PATH: PREFIX/bin, /usr/local by default
 	@$(IN_ENV) bash -c 'install -D "$(DIST)/quorate" "$(PREFIX)/bin/quorate"'
+	@$(IN_ENV) bash -c '[[ ! -e $(DIST)/quorate-kafka ]] || install "$(DIST)/quorate-kafka" "$(PREFIX)/bin"'
 	@echo "installed $(PREFIX)/bin/quorate"
 
 optimized: ## the release binary with profile-guided optimization, unless PGO=0; prints where
 	@$(IN_MIRROR) scripts/pgo.sh scripts/release.sh
 
 # A binary is built and used in one command, because another checkout could replace it between two.
-package: ## a Debian package and a tarball, with PGO unless PGO=0; prints where
+package: kafka ## a Debian package and a tarball, with PGO unless PGO=0; prints where
 	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/release.sh && scripts/package.sh'
 
 image: ## a container image with the static binary alone, as an OCI layout; prints where

@@ -10,6 +10,9 @@ root=${2:-}
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
 install -D -m 755 "$program" "$root/usr/bin/quorate"
+if [[ -e $program-kafka ]]; then
+    install -m 755 "$program-kafka" "$root/usr/bin/quorate-kafka"
+fi
 install -D -m 644 "$here/debian/quorate.service" "$root/usr/lib/systemd/system/quorate.service"
 install -D -m 644 "$here/debian/quorate.sysusers" "$root/usr/lib/sysusers.d/quorate.conf"
 install -D -m 644 "$here/debian/quorate.sysctl" "$root/usr/lib/sysctl.d/60-quorate.conf"

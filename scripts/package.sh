@@ -37,6 +37,6 @@ echo "built $package"
 # Laid out as the repository is, so that install.sh finds its files in both.
 name=quorate_${version}_$architecture
 tar --create --gzip --file "$folder/$name.tar.gz" --owner 0 --group 0 --mode go=rX --transform "s,^,$name/," \
-    -C "$folder" quorate \
+    -C "$folder" quorate quorate-kafka \
     -C "$here/.." LICENSE config/quorate.toml docs deploy/{install.sh,debian,cloud-init,monitoring}
 echo "built $folder/$name.tar.gz"

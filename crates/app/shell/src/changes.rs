@@ -1,19 +1,24 @@
-//! `quorate changes`: prints the change feed of a table as JSON Lines.
+//! `quorate changes`: prints the change feed of a table as JSON Lines, or delivers it to a sink (`delivery`).
 //!
-//! A thread formats and writes the pages, so that a blocked pipe does not delay a signal.
+//! A thread formats and prints the pages, so that a blocked pipe does not delay a signal.
 
 mod args;
 mod cursor_file;
+mod delivery;
 mod lines;
 mod member;
+mod resolved;
 mod sink;
 
 pub use args::ChangesArgs;
+pub use delivery::{KafkaConnector, KafkaOptions};
 
 use anyhow::Context;
 use cursor_file::CursorFile;
+use delivery::Pipeline;
 use quorate_cli::terminal::note;
 use quorate_client::{Access, ChangeError, ChangeStart, Changes, Client};
+use quorate_sink::Address;
 use sink::{Delivery, Sink};
 use std::pin::{Pin, pin};
 use std::process::ExitCode;
@@ -31,10 +36,28 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// The feed cannot be read, or the output or the cursor cannot be written.
 pub fn run_changes(args: ChangesArgs) -> Pin<Box<dyn Future<Output = anyhow::Result<ExitCode>>>> {
-    Box::pin(run(args))
+    Box::pin(run(args, None))
 }
 
-async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
+/// Like [`run_changes`], for the program that has a Kafka client.
+///
+/// # Errors
+/// The feed cannot be read, or its records cannot be delivered.
+pub fn run_changes_with_kafka(
+    args: ChangesArgs,
+    kafka: KafkaConnector,
+) -> Pin<Box<dyn Future<Output = anyhow::Result<ExitCode>>>> {
+    Box::pin(run(args, Some(kafka)))
+}
+
+async fn run(args: ChangesArgs, kafka: Option<KafkaConnector>) -> anyhow::Result<ExitCode> {
+    let mut destination = None;
+    if let Some(address) = &args.sink.to {
+        destination = delivery::destination_of(&args, address, kafka)?;
+        if destination.is_none() {
+            return Err(delivery::run_kafka_program());
+        }
+    }
     let access = args.access.access()?;
     let file = args
         .cursor_file
@@ -48,42 +71,23 @@ async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
     let is_resuming = cursor.is_some();
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-
-    let sink = Sink::new(&args, file)?;
-    let (page_tx, pages) = mpsc::channel(1);
-    let (result_tx, written) = oneshot::channel();
-    std::thread::spawn(move || result_tx.send(sink.write_all(pages)));
-    let (stop_tx, stops) = watch::channel(false);
+    let (stop_tx, mut stops) = watch::channel(false);
 
     let mut copying = pin!(async {
-        let result = read(&args, access, cursor, &page_tx, stops).await;
-        drop(page_tx);
-        written.await??;
+        let connecting = connect(&args, access, cursor);
+        let result = if let Some(destination) = destination {
+            let pipeline = Pipeline::new(&args, destination, stops.clone())?;
+            let changes = tokio::select! {
+                changes = connecting => changes?,
+                _ = stops.changed() => return Ok(ExitCode::SUCCESS),
+            };
+            pipeline.run(changes, file).await
+        } else {
+            Box::pin(print(&args, connecting, file, stops)).await
+        };
         match result {
             Ok(()) => Ok(ExitCode::SUCCESS),
-            Err(error)
-                if error.is_position_lost()
-                    || is_resuming && matches!(error, ChangeError::NoFeed(_)) =>
-            {
-                note(&format!("error: {error}"));
-                if let Some(path) = args.cursor_file.as_ref().filter(|_| is_resuming) {
-                    note(&format!(
-                        "hint: remove {} before you start again",
-                        path.display()
-                    ));
-                }
-                if args.consumer.is_some() {
-                    note(
-                        "hint: if the consumer exists, move it with `quorate admin consumers reset`",
-                    );
-                }
-                Ok(ExitCode::from(POSITION_LOST))
-            }
-            Err(error @ ChangeError::MalformedCursor(_)) => match &args.cursor_file {
-                Some(path) => Err(anyhow::anyhow!("{error} (in {})", path.display())),
-                None => Err(error.into()),
-            },
-            Err(error) => Err(error.into()),
+            Err(error) => explain(&args, is_resuming, error),
         }
     });
     let signal_code = tokio::select! {
@@ -104,16 +108,66 @@ async fn run(args: ChangesArgs) -> anyhow::Result<ExitCode> {
     }))
 }
 
+/// Reports a position that is lost, and returns its exit code. Other errors are returned.
+fn explain(
+    args: &ChangesArgs,
+    is_resuming: bool,
+    error: anyhow::Error,
+) -> anyhow::Result<ExitCode> {
+    let error = error.downcast::<ChangeError>()?;
+    if let (ChangeError::MalformedCursor(_), Some(path)) = (&error, &args.cursor_file) {
+        anyhow::bail!("{error} (in {})", path.display());
+    }
+    let is_lost =
+        error.is_position_lost() || is_resuming && matches!(error, ChangeError::NoFeed(_));
+    if !is_lost {
+        return Err(error.into());
+    }
+    note(&format!("error: {error}"));
+    if is_resuming && let Some(path) = &args.cursor_file {
+        note(&format!(
+            "hint: remove {} before you start again",
+            path.display()
+        ));
+    }
+    if let Some(Address::Kafka(topic)) = &args.sink.to {
+        note(&format!(
+            "hint: delete the topics {0} and {0}.cursor before you start again",
+            topic.name
+        ));
+    }
+    if args.consumer.is_some() {
+        note("hint: if the consumer exists, move it with `quorate admin consumers reset`");
+    }
+    Ok(ExitCode::from(POSITION_LOST))
+}
+
+/// Prints the feed, and waits until the pages that were received have been written.
+async fn print(
+    args: &ChangesArgs,
+    connecting: impl Future<Output = Result<Changes, ChangeError>>,
+    file: Option<CursorFile>,
+    stops: watch::Receiver<bool>,
+) -> anyhow::Result<()> {
+    let sink = Sink::new(args, file)?;
+    let (page_tx, pages) = mpsc::channel(1);
+    let (result_tx, written) = oneshot::channel();
+    std::thread::spawn(move || result_tx.send(sink.write_all(pages)));
+    let result = read(args, connecting, &page_tx, stops).await;
+    drop(page_tx);
+    written.await??;
+    Ok(result?)
+}
+
 /// Passes pages to the output, until the feed ends, the output is closed, or `stops` becomes true.
 async fn read(
     args: &ChangesArgs,
-    access: Access,
-    cursor: Option<String>,
+    connecting: impl Future<Output = Result<Changes, ChangeError>>,
     pages: &mpsc::Sender<Delivery>,
     mut stops: watch::Receiver<bool>,
 ) -> Result<(), ChangeError> {
     let changes = tokio::select! {
-        changes = connect(args, access, cursor) => changes?,
+        changes = connecting => changes?,
         _ = stops.changed() => return Ok(()),
     };
     if let Some(consumer) = &args.consumer {
@@ -150,7 +204,7 @@ async fn connect(
         .heartbeat_timeout(args.request_timeout)
         .retry_timeout(args.retry_timeout)
         .on_retry(|error| note(&format!("warning: retrying after an error: {error}")));
-    if args.rows {
+    if args.needs_rows() {
         changes = changes.with_rows_once();
     }
     if args.stop_at_end {

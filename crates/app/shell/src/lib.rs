@@ -57,7 +57,7 @@ mod mock;
 mod tests;
 
 pub use args::ShellArgs;
-pub use changes::{ChangesArgs, run_changes};
+pub use changes::{ChangesArgs, KafkaConnector, KafkaOptions, run_changes, run_changes_with_kafka};
 pub use habits::option_equivalent;
 
 use errors::ShellError;

@@ -194,6 +194,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("quorate-parquet", &["quorate-value"]),
+    ("quorate-sink", &[]),
     // app: services and programs; the node uses the engine only through a trait
     (
         "quorate-node",
@@ -234,7 +235,14 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-client",
             "quorate-mock",
             "quorate-parquet",
+            "quorate-http",
+            "quorate-sink",
         ],
+    ),
+    // Nothing may depend on it, so that building the server does not compile a Kafka client.
+    (
+        "quorate-kafka",
+        &["quorate-sink", "quorate-cli", "quorate-shell"],
     ),
     (
         "quorate-admin",

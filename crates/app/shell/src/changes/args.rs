@@ -2,9 +2,11 @@
 
 use crate::args::seconds;
 use crate::words::unquoted;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use quorate_cli::access::{AccessArgs, HostArgs};
 use quorate_client::ChangeStart;
+use quorate_sink::Address;
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -53,6 +55,8 @@ pub struct ChangesArgs {
     #[arg(long)]
     pub(super) stop_at_end: bool,
     #[command(flatten)]
+    pub(super) sink: SinkArgs,
+    #[command(flatten)]
     pub(super) nodes: HostArgs,
     #[command(flatten)]
     pub(super) access: AccessArgs,
@@ -65,6 +69,51 @@ pub struct ChangesArgs {
     /// Fail after retrying for this many seconds without progress
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
     pub(super) retry_timeout: Duration,
+}
+
+impl ChangesArgs {
+    /// Returns whether the node must read the current rows.
+    pub(super) const fn needs_rows(&self) -> bool {
+        self.rows || self.sink.to.is_some() && (!self.sink.images || self.initial_scan)
+    }
+}
+
+// The arguments of a sink. clap would make a doc comment the description of the command.
+#[derive(Debug, Clone, Args)]
+pub(super) struct SinkArgs {
+    /// Deliver rows to kafka://HOST:PORT/TOPIC or a webhook
+    #[arg(long, value_name = "URL", conflicts_with = "print_cursors")]
+    pub(super) to: Option<Address>,
+    /// Deliver post-images, not current rows
+    #[arg(long, requires = "to")]
+    pub(super) images: bool,
+    /// A record's size limit
+    #[arg(long, value_name = "BYTES", requires = "to", default_value = "1000000", value_parser = clap::value_parser!(u32).range(1024..=67_108_864))]
+    pub(super) max_record_bytes: u32,
+    /// For larger records
+    #[arg(long, value_name = "POLICY", requires = "to", default_value = "fail")]
+    pub(super) oversized: Oversized,
+    /// For deletions of unknown rows
+    #[arg(long, value_name = "POLICY", requires = "to", default_value = "fail")]
+    pub(super) unlisted_deletions: UnlistedDeletions,
+    /// Serve the sink's metrics
+    #[arg(long, value_name = "IP:PORT", requires = "to")]
+    pub(super) metrics_address: Option<SocketAddr>,
+}
+
+/// The policy for a record above the size limit.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(super) enum Oversized {
+    Fail,
+    KeyOnly,
+}
+
+/// The policy for a TRUNCATE, and for a deletion of a range or a partition without images.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(super) enum UnlistedDeletions {
+    Fail,
+    Record,
+    Skip,
 }
 
 #[derive(Debug, Clone)]

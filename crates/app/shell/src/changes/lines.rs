@@ -121,13 +121,32 @@ impl Lines {
         }
     }
 
-    fn partition(&mut self, partition: &PartitionChange, schema: &ChangeSchema) {
+    /// Returns one object, for a buffer that has no other text.
+    pub(super) fn document(&mut self, fields: impl FnOnce(&mut Self)) -> Vec<u8> {
+        self.text.clear();
+        self.object(fields);
+        self.end(b"");
+        self.text.clone()
+    }
+
+    /// Writes a value that is JSON already.
+    pub(super) fn raw(&mut self, json: &[u8]) {
+        self.text.extend_from_slice(json);
+        self.text.push(b',');
+    }
+
+    /// Writes the key of a partition, and the deletions of it and of its ranges.
+    pub(super) fn deletions(&mut self, partition: &PartitionChange, schema: &ChangeSchema) {
         self.key("key").columns(&partition.key);
         self.optional("deleted_at", partition.deleted_at);
         if !partition.ranges.is_empty() {
             self.key("ranges")
                 .objects(&partition.ranges, |out, range| out.range(range, schema));
         }
+    }
+
+    fn partition(&mut self, partition: &PartitionChange, schema: &ChangeSchema) {
+        self.deletions(partition, schema);
         self.key("rows").objects(&partition.rows, Self::row);
         if partition.images_incomplete {
             self.key("images_incomplete").put(true);
@@ -191,7 +210,7 @@ impl Lines {
         self.expiry("current_expiry", expiry);
     }
 
-    fn expiry(&mut self, key: &'static str, expiry: Option<RowExpiry>) {
+    pub(super) fn expiry(&mut self, key: &'static str, expiry: Option<RowExpiry>) {
         if let Some(expiry) = expiry {
             self.key(key).object(|out| {
                 out.key("first").put(expiry.first);
@@ -232,12 +251,14 @@ impl Lines {
         }
     }
 
-    fn columns(&mut self, row: &Row) {
-        self.object(|out| {
-            for (column, value) in row.columns().iter().zip(row.values()) {
-                out.name(&column.name).value(value, &column.cql_type);
-            }
-        });
+    pub(super) fn columns(&mut self, row: &Row) {
+        self.object(|out| out.fields(row));
+    }
+
+    pub(super) fn fields(&mut self, row: &Row) {
+        for (column, value) in row.columns().iter().zip(row.values()) {
+            self.name(&column.name).value(value, &column.cql_type);
+        }
     }
 
     fn value(&mut self, value: &Value, cql_type: &CqlType) {
@@ -245,11 +266,7 @@ impl Lines {
         match (value, cql_type.scalar()) {
             (Value::Integer(number), Some(Scalar::Int | Scalar::Bigint)) => self.put(number),
             (Value::Text(text), Some(Scalar::Text)) => self.put(text),
-            _ => {
-                self.text
-                    .extend_from_slice(json_value(value, cql_type).as_bytes());
-                self.text.push(b',');
-            }
+            _ => self.raw(json_value(value, cql_type).as_bytes()),
         }
     }
 
@@ -261,7 +278,7 @@ impl Lines {
         self.end(b"\n");
     }
 
-    fn object(&mut self, fields: impl FnOnce(&mut Self)) {
+    pub(super) fn object(&mut self, fields: impl FnOnce(&mut Self)) {
         self.text.push(b'{');
         fields(self);
         self.end(b"},");
@@ -282,7 +299,7 @@ impl Lines {
     }
 
     /// Writes a key that needs no escaping.
-    fn key(&mut self, key: &'static str) -> &mut Self {
+    pub(super) fn key(&mut self, key: &'static str) -> &mut Self {
         self.text.push(b'"');
         self.text.extend_from_slice(key.as_bytes());
         self.text.extend_from_slice(b"\":");
@@ -290,13 +307,13 @@ impl Lines {
     }
 
     /// Writes a column's name as a key.
-    fn name(&mut self, name: &str) -> &mut Self {
+    pub(super) fn name(&mut self, name: &str) -> &mut Self {
         self.put(name);
         self.end(b":");
         self
     }
 
-    fn put(&mut self, value: impl Serialize) {
+    pub(super) fn put(&mut self, value: impl Serialize) {
         serde_json::to_writer(&mut self.text, &value)
             .expect("strings and numbers can be serialized");
         self.text.push(b',');

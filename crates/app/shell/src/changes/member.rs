@@ -22,11 +22,16 @@ pub(super) async fn run(
         _ = stops.changed() => return Ok(()),
     };
     let result = copy(&mut member, pages, &mut stops).await;
-    let leaving = timeout(LEAVE_TIMEOUT, member.leave()).await;
-    if result.is_ok() && !matches!(leaving, Ok(Ok(()))) {
+    let has_left = leave(member).await;
+    if result.is_ok() && !has_left {
         note("warning: failed to store the last position, so some events may be printed again");
     }
     result
+}
+
+/// Gives up the member's streams. Returns whether its position was stored.
+pub(super) async fn leave(member: ConsumerMember) -> bool {
+    matches!(timeout(LEAVE_TIMEOUT, member.leave()).await, Ok(Ok(())))
 }
 
 async fn copy(

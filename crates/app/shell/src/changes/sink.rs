@@ -3,6 +3,7 @@
 use super::ChangesArgs;
 use super::cursor_file::CursorFile;
 use super::lines::Lines;
+use super::resolved::ResolvedTimes;
 use anyhow::Context;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use quorate_cli::terminal::printable_lines;
@@ -11,7 +12,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 use tokio::sync::{mpsc, oneshot};
 
 /// A page for the output.
@@ -28,8 +29,7 @@ pub(super) struct Sink {
     prints_cursors: bool,
     /// Whether a position is stored after each page, in a file or in the cluster.
     stores_position: bool,
-    resolved_interval: Option<Duration>,
-    last_resolved: Option<SystemTime>,
+    resolved_times: ResolvedTimes,
     cursor_file: Option<CursorFile>,
     lines: Lines,
 }
@@ -47,8 +47,7 @@ impl Sink {
             is_regular_file: metadata.is_file(),
             prints_cursors: args.print_cursors,
             stores_position: cursor_file.is_some() || args.consumer.is_some(),
-            resolved_interval: args.resolved.map(Duration::from_secs),
-            last_resolved: None,
+            resolved_times: ResolvedTimes::new(args.resolved),
             cursor_file,
             lines: Lines::new(args.rows),
         })
@@ -61,7 +60,7 @@ impl Sink {
             if self.is_closed() {
                 break;
             }
-            let resolved = self.due_resolved(&page);
+            let resolved = self.resolved_times.due(&page);
             if !page.events.is_empty() || page.cursor != cursor || resolved.is_some() {
                 match self.write(&page, resolved) {
                     Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
@@ -78,20 +77,6 @@ impl Sink {
             }
         }
         Ok(())
-    }
-
-    /// Returns the page's resolved time if it must be printed.
-    fn due_resolved(&mut self, page: &ChangePage) -> Option<SystemTime> {
-        let interval = self.resolved_interval?;
-        let time = page.resolved?;
-        if self
-            .last_resolved
-            .is_some_and(|last| time < last + interval)
-        {
-            return None;
-        }
-        self.last_resolved = Some(time);
-        Some(time)
     }
 
     fn write(&mut self, page: &ChangePage, resolved: Option<SystemTime>) -> io::Result<()> {
