@@ -4,6 +4,7 @@ mod backlog;
 mod costs;
 mod delay;
 mod images;
+mod kafka;
 mod retention;
 mod setup;
 
@@ -28,6 +29,9 @@ fn main() -> anyhow::Result<()> {
         if run.wants(name) {
             section(&run)?;
         }
+    }
+    if run.names("kafka") {
+        kafka::measure(&run)?;
     }
     if run.names("retention") {
         retention::measure(&run)?;

@@ -9,6 +9,7 @@ mod mirror;
 mod named_consumers;
 mod outages;
 mod replication;
+mod sinks;
 mod times;
 
 use anyhow::{Context, ensure};

@@ -10,41 +10,14 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+from broker import BROKER, PARTITIONS, WITHIN, start_broker, wait_for_broker
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
-from confluent_kafka.admin import AdminClient
 
 QUORATE, JARS = sys.argv[1:]
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples/feed_to_kafka.py"
-BROKER = "127.0.0.1:9092"
 FEED = [QUORATE, "changes", "shop.orders", "--from", "oldest"]
-PARTITIONS = 3
-WITHIN = 180
-SETTINGS = f"""
-process.roles=broker,controller
-node.id=1
-listeners=PLAINTEXT://{BROKER},CONTROLLER://127.0.0.1:9093
-advertised.listeners=PLAINTEXT://{BROKER},CONTROLLER://127.0.0.1:9093
-controller.listener.names=CONTROLLER
-controller.quorum.voters=1@127.0.0.1:9093
-auto.create.topics.enable=false
-broker.session.timeout.ms=60000
-offsets.topic.num.partitions=1
-offsets.topic.replication.factor=1
-transaction.state.log.num.partitions=1
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
-"""
 
 Event = dict[str, Any]
-
-
-def start_broker(directory: Path) -> subprocess.Popen[bytes]:
-    settings = directory / "server.properties"
-    settings.write_text(f"{SETTINGS}log.dirs={directory}/data\n")
-    java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp", f"{JARS}/*"]
-    java.append("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn")
-    subprocess.run([*java, "kafka.tools.StorageTool", "format", "-t", "Q" * 22, "-c", settings], check=True)
-    return subprocess.Popen([*java, "kafka.Kafka", settings])
 
 
 def cql(script: str) -> None:
@@ -110,7 +83,7 @@ def check() -> None:
     cql("""CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1};
            CREATE TABLE shop.orders (id int PRIMARY KEY, n int) WITH cdc = true;""")
     written = write(0, 100)
-    AdminClient({"bootstrap.servers": BROKER, "log_level": 0}).list_topics(timeout=WITHIN)
+    wait_for_broker()
     assert start_example("--stop-at-end").wait(WITHIN) == 0
     cql("TRUNCATE shop.orders;")
     kills = 4
@@ -137,7 +110,7 @@ def check() -> None:
     print(f"kafka: each of {written} changes is in the topic once; {kills} kills aborted {aborted} records")
 
 
-with tempfile.TemporaryDirectory(prefix="quorate-kafka-") as scratch, start_broker(Path(scratch)) as broker:
+with tempfile.TemporaryDirectory(prefix="quorate-kafka-") as scratch, start_broker(JARS, Path(scratch)) as broker:
     try:
         check()
     finally:

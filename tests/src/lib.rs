@@ -25,6 +25,7 @@ pub mod native;
 mod preload;
 mod releases;
 mod security;
+mod webhook;
 
 pub use cluster::{Cluster, Setup, with_cluster, with_owned_cluster};
 pub use direct::{Direct, Refusal, integer, rows_of, text, wire};
@@ -39,3 +40,4 @@ pub use quorate_harness::{
 pub use quorate_random::Random;
 pub use releases::old_release;
 pub use security::{CertificateDefect, Security};
+pub use webhook::{Post, Webhook};

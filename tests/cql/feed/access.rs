@@ -37,6 +37,13 @@ fn feed_needs_select_for_each_page_and_is_masked_and_audited() -> anyhow::Result
                 "{text}"
             );
         }
+        let webhook = quorate_tests::Webhook::start().await?;
+        as_bob(&format!("--from oldest --to {}", webhook.url())).await?;
+        let posts = format!("{:?}", webhook.posts());
+        ensure!(
+            posts.contains("hidden") && !posts.contains("secret"),
+            "{posts}"
+        );
         ensure!(
             json!(printed(cluster, "shop.notes --from oldest").await?)
                 .to_string()

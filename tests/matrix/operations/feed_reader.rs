@@ -150,6 +150,68 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         ..READER
     },
     Procedure {
+        name: "consumer_images",
+        set_up: &[IMAGES],
+        action: Run(
+            "changes m.imaged --stop-at-end --from oldest --consumer $o --columns v --lease 5 --retry-timeout 3",
+        ),
+        prints: &[("\"after\":{\"k\":0,\"v\":\"second\"}", 1)],
+        conditions: OUTAGE,
+        ..READER
+    },
+    Procedure {
+        name: "sink",
+        action: Run(
+            "changes m.reader --stop-at-end --from oldest --to $webhook --metrics-address 127.0.0.1:0 --retry-timeout 3",
+        ),
+        prints: &[("\"after\":{\"k\":0,\"v\":\"second\"}", 2)],
+        ..READER
+    },
+    Procedure {
+        name: "sink_images",
+        set_up: &[IMAGES],
+        action: Run(
+            "changes m.imaged --stop-at-end --from oldest --to $webhook --images --retry-timeout 3",
+        ),
+        prints: &[
+            ("\"op\":\"c\"", 1),
+            ("\"op\":\"u\",\"before\":{\"k\":0,\"v\":\"first", 1),
+        ],
+        ..READER
+    },
+    Procedure {
+        name: "sink_policies",
+        set_up: &[&[
+            Cql(
+                "CREATE TABLE IF NOT EXISTS m.$o (k int, c int, v text, PRIMARY KEY (k, c)) \
+                 WITH cdc = {'enabled': true, 'streams': 1$f}",
+            ),
+            Cql("DELETE FROM m.$o WHERE k = 1"),
+            Cql("INSERT INTO m.$o (k, c, v) VALUES (0, 0, '$long')"),
+        ]],
+        action: Run(
+            "changes m.$o --stop-at-end --from oldest --to $webhook --max-record-bytes 1024 --oversized key-only \
+             --unlisted-deletions record --retry-timeout 3",
+        ),
+        prints: &[
+            ("\"message\":{\"prefix\":\"deletion\"", 1),
+            ("\"oversized\":true", 1),
+        ],
+        conditions: OUTAGE,
+        ..READER
+    },
+    Procedure {
+        name: "sink_consumer",
+        set_up: &[OWN_FEED, CONSUMER, SECOND],
+        action: Run(
+            "changes m.$o --stop-at-end --consumer search --lease 5 --to $webhook --retry-timeout 3",
+        ),
+        prints: &[("\"offset\":0", 0), ("\"offset\":1", 1)],
+        effects: &[Evidence::Prints(CONSUMERS, "\"pending\":0")],
+        conditions: OUTAGE,
+        ..READER
+    },
+    Procedure {
         name: "consumer_reset",
         action: Run("admin consumers reset m.$o search --to oldest"),
         effects: &[Evidence::Prints(CONSUMERS, "\"pending\":1")],

@@ -8,6 +8,7 @@
 //! | `$o` | A name that only this cell uses. It is also the name of its backup repository. |
 //! | `$p` | A partition key that only this cell uses. It has the mark of rule 4 if that is checked. |
 //! | `$secret` | The stored value that rule 4 follows |
+//! | `$long` | A text of 2,000 bytes |
 //! | `$d` | The cell's directory, in which its programs run |
 //! | `$r` | The replication of the cluster |
 //! | `$f` | Further options of a feed, which the condition needs |
@@ -15,6 +16,7 @@
 //! | `$quorate` | The path of the program |
 //! | `$source` | The address of the [source of imports](Move::Source) |
 //! | `$authority`, `$certificate`, `$key` | The files with which a client connects to that source |
+//! | `$webhook` | The URL of a webhook, whose requests count as the output of the command |
 //! | `$id` | The value that the last [`Move::Keep`] or [`Move::KeepId`] has kept |
 
 mod access;
@@ -226,6 +228,7 @@ impl<'a> Stage<'a> {
             .replace("$o", &self.cell.object())
             .replace("$p", &site.plan.data.key(&self.cell.object()))
             .replace("$secret", SECRET)
+            .replace("$long", &"x".repeat(2_000))
             .replace("$d", &site.directory(self.cell).to_string_lossy())
             .replace("$r", &site.plan.replication())
             .replace("$id", &self.kept.borrow());

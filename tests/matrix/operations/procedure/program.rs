@@ -7,7 +7,8 @@ use crate::request::{Receipt, Reply};
 use crate::site::{STATE_TIMEOUT, Site};
 use anyhow::ensure;
 use futures_util::future::{Either, select};
-use quorate_tests::{program, until};
+use quorate_tests::{Webhook, program, until};
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
@@ -82,9 +83,17 @@ impl Stage<'_> {
         within: Duration,
     ) -> anyhow::Result<Ending> {
         let directory = self.site.directory(self.cell);
+        let mut words = self.words(line)?;
+        let mut webhook = None;
+        if let Some(word) = words.iter_mut().find(|word| *word == "$webhook") {
+            webhook
+                .insert(Webhook::start().await?)
+                .url()
+                .clone_into(word);
+        }
         let mut command = tokio::process::Command::from(program()?);
         command
-            .args(self.words(line)?)
+            .args(words)
             .current_dir(&directory)
             .env("HOME", &directory)
             .env("QUORATE_HOST", self.site.host(node))
@@ -99,9 +108,17 @@ impl Stage<'_> {
             return Ok(Ending::silent(None, "interrupted".to_owned()));
         };
         let output = output?;
+        let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
+        // A receiver ignores a request whose key it knows.
+        let mut keys = BTreeSet::new();
+        for post in webhook.iter().flat_map(Webhook::posts) {
+            if keys.insert(post.headers.get("idempotency-key").cloned()) {
+                text.push_str(&post.body);
+            }
+        }
         Ok(Ending {
             status: output.status.code(),
-            output: String::from_utf8_lossy(&output.stdout).into_owned(),
+            output: text,
             errors: String::from_utf8_lossy(&output.stderr).into_owned(),
         })
     }
