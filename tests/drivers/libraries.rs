@@ -7,6 +7,7 @@ use crate::node;
 use anyhow::ensure;
 use quorate_harness::tools::run;
 use quorate_tests::binary;
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -129,7 +130,7 @@ fn go_recipes_pass_the_scenarios() -> anyhow::Result<()> {
     fs::write(module.path().join("main.go"), main)?;
     let module_path = module.path().to_string_lossy();
     let program = quorate_tests::go::build(&module_path, Path::new("."), "scenarios")?;
-    check(scenarios(&installation).arg(program))
+    check(scenarios(&installation).args([OsStr::new("--without-consumers"), program.as_os_str()]))
 }
 
 #[test]
@@ -138,7 +139,7 @@ fn node_js_recipes_pass_the_scenarios() -> anyhow::Result<()> {
     let installation = build("wheel")?;
     check(
         scenarios(&installation)
-            .arg("node")
+            .args(["--without-consumers", "node"])
             .arg(source("libraries/program.js"))
             .env("NODE_PATH", node::modules()?),
     )

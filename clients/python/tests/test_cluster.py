@@ -147,6 +147,14 @@ def test_value_that_the_driver_cannot_decode_does_not_stop_a_feed(quorate):
     assert change.partition.rows[0].cells[0].value == (2**60).to_bytes(8)
 
 
+def test_named_consumer_resumes_after_its_acknowledged_position(quorate):
+    quorate.execute("CREATE TABLE t (k int PRIMARY KEY, v int) WITH cdc = {'enabled': true, 'preimage': true}")
+    for value, before in [(1, None), (2, {"k": 1, "v": 1})]:
+        quorate.execute("INSERT INTO t (k, v) VALUES (1, ?)", [value])
+        [change] = changes(quorate.join(quorate.driver.keyspace, "t", "search", start="oldest", stop_at_end=True))
+        assert change.partition.rows[0].before.row == before
+
+
 def test_feed_logs_in_with_the_drivers_password(pytestconfig, monkeypatch):
     monkeypatch.setenv("QUORATE_INITIAL_SUPERUSER_PASSWORD", "correct horse")
     settings = dict(line.split("=", 1) for line in pytestconfig.getini("quorate_settings"))

@@ -74,6 +74,7 @@ public final class Program {
                 });
                 case "session" -> session(db);
                 case "follow" -> report(feed.resume(cursor.isEmpty() ? null : cursor).open());
+                case "join" -> report(feed.lease(Duration.ofSeconds(10)).join("audit"));
                 default -> throw new IllegalArgumentException("unknown task");
             }
         }

@@ -51,3 +51,5 @@ match os.environ["QTEST_TASK"]:
     case "follow":
         cursor = os.environ["QTEST_CURSOR"] or None
         report(client.changes("bank", "accounts", start="oldest", cursor=cursor, heartbeat_timeout=6))
+    case "join":
+        report(client.join("bank", "accounts", "audit", start="oldest", lease=10, heartbeat_timeout=6))

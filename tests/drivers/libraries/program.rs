@@ -122,6 +122,12 @@ async fn run_task() -> anyhow::Result<()> {
                 report(page)?;
             }
         }
+        "join" => {
+            let mut member = changes.lease(Duration::from_secs(10)).join("audit").await?;
+            while let Some(page) = member.try_next().await? {
+                report(page)?;
+            }
+        }
         task => bail!("unknown task {task}"),
     }
     Ok(())

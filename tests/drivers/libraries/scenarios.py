@@ -9,6 +9,7 @@ session   For each value from 1 to 20, writes it and reads it in a session at ON
           bound. Answers with the value that the session read, and the guarantees of both receipts.
 follow    Reads the feed of bank.accounts after QTEST_CURSOR, or else from its oldest change. Answers each page with
           its cursor, and "ID:BALANCE" for each change.
+join      The same, as a member of the consumer "audit".
 """
 
 import argparse
@@ -60,6 +61,7 @@ class Scenario:
         self.refused = 0
         self.cursor = ""
         self.followed = defaultdict(list)
+        self.consumed = defaultdict(set)
 
     def start(self, task, on_answer):
         nodes = self.cluster.nodes
@@ -123,6 +125,11 @@ class Scenario:
             account, balance = map(int, change.split(":"))
             self.followed[account].append(balance)
 
+    def on_member_page(self, fields):
+        for change in fields[1:]:
+            account, balance = map(int, change.split(":"))
+            self.consumed[account].add(balance)
+
     def keep_paying(self, description, is_done):
         def step():
             for payer in set(PAYERS) - self.in_flight:
@@ -154,10 +161,11 @@ def check_session(scenario):
         assert int(read) == value and {"read_your_writes", "bounded_staleness"} <= set(guarantees), answers
 
 
-def check_faults(scenario):
+def check_faults(scenario, has_consumers):
     cluster = scenario.cluster
     scenario.transfers = scenario.start("transfer", scenario.on_transfer)
     follower = scenario.start("follow", scenario.on_page)
+    members = [scenario.start("join", scenario.on_member_page) for _ in range(2 if has_consumers else 0)]
     scenario.advance("all nodes are up")
     # Each node has its turn, so that the one which serves the feed is hit.
     for node in cluster.nodes:
@@ -169,6 +177,8 @@ def check_faults(scenario):
         scenario.advance(f"node {node.number} continues")
     scenario.kill(follower)
     scenario.start("follow", scenario.on_page)
+    if members:
+        scenario.kill(members[0])
     scenario.advance("the feed resumes from its cursor")
     for node in cluster.nodes:
         os.kill(node.pid, signal.SIGKILL)
@@ -190,12 +200,16 @@ def check_faults(scenario):
         lambda: all(balances[-1] in scenario.followed[account] for account, balances in history.items()),
     )
     assert scenario.followed == history, "the feed has skipped, repeated or reordered a change"
+    if members:
+        expected = {account: set(balances) for account, balances in history.items()}
+        scenario.run_until("the members have processed every change", lambda: scenario.consumed == expected)
     print(f"passed, with {sum(scenario.paid.values())} transfers")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--listen-address", default="127.0.0.1", help="the address of the first node")
+    parser.add_argument("--without-consumers", action="store_true", help="the program lacks the task join")
     parser.add_argument("command", nargs=argparse.REMAINDER)
     arguments = parser.parse_args()
     with TemporaryCluster(3, settings={"listen_address": arguments.listen_address}) as cluster, ExitStack() as cleanup:
@@ -207,7 +221,7 @@ def main():
                     client.execute("INSERT INTO bank.accounts (id, balance) VALUES (?, ?)", row)
         scenario = Scenario(cluster, arguments.command, cleanup)
         check_session(scenario)
-        check_faults(scenario)
+        check_faults(scenario, not arguments.without_consumers)
 
 
 if __name__ == "__main__":

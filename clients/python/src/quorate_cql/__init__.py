@@ -2,8 +2,9 @@
 
 from ._retries import new_key
 from .client import Client, Result, Session, connect
+from .consumer import Member
 from .errors import FeedError, FeedReason, Outcome, QuorateError, RequestError
-from .events import Bound, Cell, Change, Event, Notice, Page, Partition, Range, RowChange, Stored
+from .events import Bound, Cell, Change, Event, Expiry, Image, Notice, Page, Partition, Range, RowChange, Stored
 from .feed import Feed
 from .receipt import Decision, Guarantee, PartitionReceipt, Receipt, Replica, TransactionReceipt
 
@@ -14,10 +15,13 @@ __all__ = [
     "Client",
     "Decision",
     "Event",
+    "Expiry",
     "Feed",
     "FeedError",
     "FeedReason",
     "Guarantee",
+    "Image",
+    "Member",
     "Notice",
     "Outcome",
     "Page",

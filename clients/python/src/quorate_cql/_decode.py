@@ -11,7 +11,7 @@ from uuid import UUID
 from cassandra import cqltypes
 
 from ._rpc import log
-from .events import Bound, Cell, Change, Event, Notice, Page, Partition, Range, RowChange, Stored
+from .events import Bound, Cell, Change, Event, Expiry, Image, Notice, Page, Partition, Range, RowChange, Stored
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _PROTOCOL_VERSION = 4
@@ -71,6 +71,11 @@ def _optional(message: Any, field: str) -> Any:
     return getattr(message, field) if message.HasField(field) else None
 
 
+def _expiry(message: Any, field: str) -> Expiry | None:
+    expiry = _optional(message, field)
+    return None if expiry is None else Expiry(expiry.first, _optional(expiry, "row"))
+
+
 class Decoder:
     """Converts the pages that have one schema."""
 
@@ -81,10 +86,11 @@ class Decoder:
         self._descending = tuple(name for (name, _), is_descending in clustering if is_descending)
         self._column_dropped_at = _optional(schema, "column_dropped_at")
 
-    def page(self, response: Any) -> Page:
+    def page(self, response: Any, resolved: int) -> Page:
         # A later release may add kinds of events.
         events = tuple(self._event(event) for event in response.events if event.WhichOneof("event"))
-        return Page(events, response.cursor, response.caught_up, self._descending, self._column_dropped_at)
+        time = time_of(resolved) if resolved else None
+        return Page(events, response.cursor, response.caught_up, time, self._descending, self._column_dropped_at)
 
     def _event(self, event: Any) -> Event:
         kind = event.WhichOneof("event")
@@ -117,6 +123,7 @@ class Decoder:
                 for deletion in partition.ranges
             ),
             rows=tuple(self._row(row) for row in partition.rows),
+            images_incomplete=partition.images_incomplete,
         )
 
     def _bound(self, bound: Any) -> Bound | None:
@@ -130,7 +137,13 @@ class Decoder:
             expires_at=_optional(row.marker, "expires_at"),
             cells=tuple(self._cell(cell) for cell in row.cells),
             current=self._values(row.current.values) if row.HasField("current") else None,
+            current_expiry=_expiry(row, "current_expiry"),
+            before=self._image(row.before) if row.HasField("before") else None,
+            after=self._image(row.after) if row.HasField("after") else None,
         )
+
+    def _image(self, image: Any) -> Image:
+        return Image(self._values(image.row.values) if image.HasField("row") else None, _expiry(image, "expiry"))
 
     def _cell(self, cell: Any) -> Cell:
         name, codec = self._columns[cell.column]

@@ -28,6 +28,7 @@ _REASONS = {
     3: FeedReason.DIVERGED,
     4: FeedReason.MALFORMED_CURSOR,
     5: FeedReason.NO_FEED,
+    30: FeedReason.LEASE_LOST,
 }
 _REFUSALS = (
     grpc.StatusCode.INVALID_ARGUMENT,

@@ -27,6 +27,7 @@ from cassandra.query import BoundStatement, SimpleStatement
 
 from ._retries import Attempts, Mode, classify, parse_error
 from ._rpc import Endpoints, backoff
+from .consumer import Member
 from .errors import Outcome, RequestError
 from .feed import Feed, FeedOptions, Reader, Start, changes_request
 from .receipt import Receipt, parse_receipt
@@ -207,6 +208,24 @@ class Client(_Statements):
         request = changes_request(keyspace, table, start, cursor, **options)
         request.streams.extend(streams)
         return Feed(Reader(self._endpoints(heartbeat_timeout), request))
+
+    def join(
+        self,
+        keyspace: str,
+        table: str,
+        consumer: str,
+        *,
+        start: Start = "now",
+        cursor: str | None = None,
+        lease: int = 30,
+        exclusive: bool = False,
+        heartbeat_timeout: float = 20,
+        **options: Unpack[FeedOptions],
+    ) -> Member:
+        """Joins a named consumer. `cursor` and `start` apply only if that creates it. Raises `FeedError`."""
+        request = changes_request(keyspace, table, start, cursor, **options)
+        request.consumer = consumer
+        return Member(self._endpoints(heartbeat_timeout), request, lease, exclusive)
 
     def close(self) -> None:
         """Shuts down the driver's cluster."""

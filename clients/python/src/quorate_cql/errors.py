@@ -41,6 +41,7 @@ class FeedReason(StrEnum):
     DIVERGED = "diverged"
     MALFORMED_CURSOR = "malformed_cursor"
     NO_FEED = "no_feed"
+    LEASE_LOST = "lease_lost"
     STALLED = "stalled"
     """No node answered within the retry timeout. The last cursor is still valid."""
     REFUSED = "refused"

@@ -23,6 +23,22 @@ class Cell:
 
 
 @dataclass(frozen=True)
+class Expiry:
+    """The times at which a row's first value, and the row itself, expire."""
+
+    first: int
+    row: int | None
+
+
+@dataclass(frozen=True)
+class Image:
+    """The state of a row on one side of a change. `row` is None if it does not exist."""
+
+    row: dict[str, Any] | None
+    expiry: Expiry | None
+
+
+@dataclass(frozen=True)
 class RowChange:
     """A write to one row. `clustering` is None for the static row."""
 
@@ -33,6 +49,9 @@ class RowChange:
     cells: tuple[Cell, ...]
     current: dict[str, Any] | None
     """With `rows=True`, the row as it is now, or None if it does not exist."""
+    current_expiry: Expiry | None
+    before: Image | None
+    after: Image | None
 
 
 @dataclass(frozen=True)
@@ -60,6 +79,7 @@ class Partition:
     deleted_at: int | None
     ranges: tuple[Range, ...]
     rows: tuple[RowChange, ...]
+    images_incomplete: bool
 
 
 @dataclass(frozen=True)
@@ -101,6 +121,8 @@ class Page:
     events: tuple[Event, ...]
     cursor: str
     caught_up: bool
+    resolved: datetime | None
+    """With `resolved_every`, a time before which all writes that a quorum acknowledged have been delivered."""
     descending: tuple[str, ...]
     """The clustering columns that sort in reverse."""
     column_dropped_at: int | None

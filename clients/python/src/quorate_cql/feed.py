@@ -3,6 +3,7 @@
 import queue
 import threading
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, Literal, Self, TypedDict
@@ -17,10 +18,12 @@ Start = Literal["now", "oldest", "initial_scan"] | datetime
 
 
 class FeedOptions(TypedDict, total=False):
-    """The options of a feed."""
+    """The options that feeds and named consumers share."""
 
     rows: bool
+    columns: Sequence[str]
     stop_at_end: bool
+    resolved_every: int
 
 
 def changes_request(
@@ -30,13 +33,17 @@ def changes_request(
     cursor: str | None,
     *,
     rows: bool = False,
+    columns: Sequence[str] = (),
     stop_at_end: bool = False,
+    resolved_every: int = 0,
 ) -> Any:
     request = message("ChangesRequest")(
         keyspace=keyspace,
         table=table,
         rows=rows,
+        columns=columns,
         stop_at_end=stop_at_end,
+        resolved_interval_secs=resolved_every,
         wire_values=True,
     )
     if cursor is not None:
@@ -94,6 +101,7 @@ class Reader:
         self._call: _Call | None = None
         self._has_started = False
         self.has_ended = False
+        self.resolved = 0
 
     def poll(self, timeout: float) -> Page | None:
         """Returns the next page, or None after the timeout or a failure that can be retried."""
@@ -116,10 +124,12 @@ class Reader:
             self._link.failed(response)
             return None
         is_resuming = self._has_started and call.decoder is None
+        # A new call can begin with a lower time.
+        resolved = max(self.resolved, response.resolved)
         try:
             if response.HasField("schema") or call.decoder is None:
                 call.decoder = Decoder(response.schema)
-            page = call.decoder.page(response)
+            page = call.decoder.page(response, resolved)
         except BaseException:
             # Reading on in this call would skip the page.
             self.disconnect()
@@ -130,6 +140,7 @@ class Reader:
         self._link.succeeded()
         self._request.cursor = page.cursor
         self._has_started = True
+        self.resolved = resolved
         if response.last:
             self.close()
         return page

@@ -50,10 +50,12 @@ final class Decoder {
         return micros == 0 ? null : Instant.EPOCH.plus(micros, ChronoUnit.MICROS);
     }
 
-    Page page(ChangesResponse response) {
+    Page page(ChangesResponse response, long resolved) {
         List<Event> events = response.getEventsList().stream().map(this::event).filter(Objects::nonNull).toList();
         Long droppedAt = schema.hasColumnDroppedAt() ? schema.getColumnDroppedAt() : null;
-        return new Page(events, response.getCursor(), response.getCaughtUp(), List.copyOf(descending), droppedAt);
+        return new Page(
+                events, response.getCursor(), response.getCaughtUp(), timeOf(resolved),
+                List.copyOf(descending), droppedAt);
     }
 
     private DataType typeOf(QuorateOuterClass.Column column) {
@@ -108,7 +110,8 @@ final class Decoder {
                         .map(range ->
                                 new Event.Range(bound(range.getStart()), bound(range.getEnd()), range.getDeletedAt()))
                         .toList(),
-                partition.getRowsList().stream().map(this::row).toList());
+                partition.getRowsList().stream().map(this::row).toList(),
+                partition.getImagesIncomplete());
     }
 
     private Event.Bound bound(QuorateOuterClass.RangeDeletion.Bound bound) {
@@ -123,7 +126,20 @@ final class Decoder {
                 row.hasMarker() ? row.getMarker().getTimestamp() : null,
                 seconds(row.getMarker().hasExpiresAt(), row.getMarker().getExpiresAt()),
                 row.getCellsList().stream().map(this::cell).toList(),
-                row.hasCurrent() ? values(row.getCurrent().getValuesList(), 0) : null);
+                row.hasCurrent() ? values(row.getCurrent().getValuesList(), 0) : null,
+                row.hasCurrentExpiry() ? expiry(row.getCurrentExpiry()) : null,
+                row.hasBefore() ? image(row.getBefore()) : null,
+                row.hasAfter() ? image(row.getAfter()) : null);
+    }
+
+    private Event.Image image(QuorateOuterClass.RowImage image) {
+        return new Event.Image(
+                image.hasRow() ? values(image.getRow().getValuesList(), 0) : null,
+                image.hasExpiry() ? expiry(image.getExpiry()) : null);
+    }
+
+    private static Event.Expiry expiry(QuorateOuterClass.RowExpiry expiry) {
+        return new Event.Expiry(Integer.toUnsignedLong(expiry.getFirst()), seconds(expiry.hasRow(), expiry.getRow()));
     }
 
     private static Long seconds(boolean isSet, int unsigned) {

@@ -37,7 +37,9 @@ public sealed interface Event {
     record ReplicaLost(String hostId) implements Event {}
 
     /** The data of an event. */
-    record Partition(Map<String, Object> key, Long deletedAt, List<Range> ranges, List<RowChange> rows) {}
+    record Partition(
+            Map<String, Object> key, Long deletedAt, List<Range> ranges, List<RowChange> rows,
+            boolean imagesIncomplete) {}
 
     /** A deletion of rows, in clustering order. An open end is null. */
     record Range(Bound start, Bound end, long deletedAt) {}
@@ -52,11 +54,20 @@ public sealed interface Event {
             Long insertedAt,
             Long expiresAt,
             List<Cell> cells,
-            Map<String, Object> current) {}
+            Map<String, Object> current,
+            Expiry currentExpiry,
+            Image before,
+            Image after) {}
 
     /**
      * A write to a column, or a deletion if {@code value} is null. For a part of a column that is not frozen,
      * {@code element} is a map's key, a set's element, a list's position or a field's name.
      */
     record Cell(String column, Object element, Object value, long timestamp, Long expiresAt) {}
+
+    /** The state of a row on one side of a change. {@code row} is null if it does not exist. */
+    record Image(Map<String, Object> row, Expiry expiry) {}
+
+    /** The times at which a row's first value, and the row itself, expire. */
+    record Expiry(long first, Long row) {}
 }

@@ -9,6 +9,7 @@ public final class FeedException extends RuntimeException {
         DIVERGED,
         MALFORMED_CURSOR,
         NO_FEED,
+        LEASE_LOST,
         /** No node answered within the retry timeout. The last cursor is still valid. */
         STALLED,
         /** The thread was interrupted. The last cursor is still valid. */

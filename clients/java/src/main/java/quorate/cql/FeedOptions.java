@@ -9,13 +9,15 @@ import java.util.Objects;
 import quorate.v1.QuorateOuterClass;
 import quorate.v1.QuorateOuterClass.ChangesRequest;
 
-/** The options of a {@link Feed}. By default, reading starts at the end of the feed. */
+/** The options of a {@link Feed} or a {@link Member}. By default, reading starts at the end of the feed. */
 public final class FeedOptions {
     private final DriverContext driver;
     private final Link.Endpoints endpoints;
     private final ChangesRequest.Builder request;
     private String cursor;
     private Duration heartbeatTimeout = Duration.ofSeconds(20);
+    private int leaseSeconds = 30;
+    private boolean isExclusive;
 
     FeedOptions(DriverContext driver, Link.Endpoints endpoints, String keyspace, String table) {
         this.driver = driver;
@@ -53,6 +55,12 @@ public final class FeedOptions {
         return this;
     }
 
+    /** Delivers only the primary key and these columns. */
+    public FeedOptions columns(String... names) {
+        request.clearColumns().addAllColumns(List.of(names));
+        return this;
+    }
+
     /** Adds the current contents of each changed row. */
     public FeedOptions withRows() {
         request.setRows(true);
@@ -65,15 +73,44 @@ public final class FeedOptions {
         return this;
     }
 
+    /** Makes {@link Page#resolved} advance at about this interval. */
+    public FeedOptions resolvedEvery(Duration interval) {
+        request.setResolvedIntervalSecs(Math.toIntExact(Math.max(1, interval.toSeconds())));
+        return this;
+    }
+
     /** Moves to another node after this long without a page. The default is 20 seconds. */
     public FeedOptions heartbeatTimeout(Duration timeout) {
         heartbeatTimeout = Objects.requireNonNull(timeout);
         return this;
     }
 
+    /** Sets a member's lease. The default is 30 seconds, and processing a page must take less than half of it. */
+    public FeedOptions lease(Duration lease) {
+        if (lease.toSeconds() < 5 || lease.toSeconds() > 3600) {
+            throw new IllegalArgumentException("the lease must be from 5 to 3600 seconds");
+        }
+        leaseSeconds = (int) lease.toSeconds();
+        return this;
+    }
+
+    /** Makes a member ask for all streams or none. */
+    public FeedOptions exclusive() {
+        isExclusive = true;
+        return this;
+    }
+
     /** Opens the feed. */
     public Feed open() {
         return new Feed(new Reader(settings(), toRequest().build()));
+    }
+
+    /** Joins a named consumer. The cursor and the start apply only if that creates it. */
+    public Member join(String consumer) {
+        if (request.getStreamsCount() > 0) {
+            throw new IllegalStateException("the cluster chooses the streams of a named consumer's member");
+        }
+        return new Member(settings(), toRequest().setConsumer(consumer).build(), leaseSeconds, isExclusive);
     }
 
     private ChangesRequest.Builder toRequest() {

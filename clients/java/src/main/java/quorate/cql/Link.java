@@ -114,6 +114,7 @@ final class Link {
             case FEED_REASON_DIVERGED -> FeedException.Reason.DIVERGED;
             case FEED_REASON_MALFORMED_CURSOR -> FeedException.Reason.MALFORMED_CURSOR;
             case FEED_REASON_NO_FEED -> FeedException.Reason.NO_FEED;
+            case FEED_REASON_LEASE_LOST -> FeedException.Reason.LEASE_LOST;
             case UNRECOGNIZED -> FeedException.Reason.REFUSED;
             case FEED_REASON_UNSPECIFIED -> switch (error.getStatus().getCode()) {
                 case INVALID_ARGUMENT, FAILED_PRECONDITION, PERMISSION_DENIED, UNAUTHENTICATED, UNIMPLEMENTED ->

@@ -30,6 +30,7 @@ final class Reader {
     private Call call;
     private boolean hasStarted;
     boolean hasEnded;
+    long resolved;
 
     /** A call that reads at most one response ahead. */
     private static final class Call extends ClientCall.Listener<ChangesResponse> {
@@ -94,12 +95,14 @@ final class Reader {
         call.activeAt = System.nanoTime();
         call.stream.request(1);
         boolean isResuming = hasStarted && call.decoder == null;
+        // A new call can begin with a lower time.
+        long highest = Math.max(resolved, response.getResolved());
         Page page;
         try {
             if (response.hasSchema() || call.decoder == null) {
                 call.decoder = new Decoder(settings.driver(), response.getSchema());
             }
-            page = call.decoder.page(response);
+            page = call.decoder.page(response, highest);
         } catch (RuntimeException error) {
             // Reading on in this call would skip the page.
             disconnect();
@@ -112,6 +115,7 @@ final class Reader {
         link.succeeded();
         request.setCursor(page.cursor());
         hasStarted = true;
+        resolved = highest;
         if (response.getLast()) {
             close();
         }

@@ -3,6 +3,7 @@ package quorate.cql;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotSame;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -170,5 +171,14 @@ class ClusterTest {
         assertEquals(Map.of("c", "a"), row.clustering());
         assertTrue(row.cells().stream()
                 .anyMatch(cell -> "y".equals(cell.element()) && List.of("z").equals(cell.value())));
+    }
+
+    @Test
+    void namedConsumerResumesAfterItsAcknowledgedPosition(Quorate db) {
+        db.execute("CREATE TABLE t (k int PRIMARY KEY, v int) WITH cdc = {'enabled': true, 'preimage': true}");
+        db.execute("INSERT INTO t (k, v) VALUES (1, 1)");
+        assertNull(onlyChange(feed(db).join("search")).rows().get(0).before().row());
+        db.execute("INSERT INTO t (k, v) VALUES (1, 2)");
+        assertEquals(Map.of("k", 1, "v", 1), onlyChange(feed(db).join("search")).rows().get(0).before().row());
     }
 }
