@@ -9,14 +9,21 @@ from pathlib import Path
 from confluent_kafka.admin import AdminClient
 
 BROKER = "127.0.0.1:9092"
+SECURE_BROKER = "127.0.0.1:9094"
+LISTENERS = f"PLAINTEXT://{BROKER},CONTROLLER://127.0.0.1:9093,SASL_SSL://{SECURE_BROKER}"
+LOGIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 PARTITIONS = 3
 WITHIN = 180
 SETTINGS = f"""
 process.roles=broker,controller
 node.id=1
-listeners=PLAINTEXT://{BROKER},CONTROLLER://127.0.0.1:9093
-advertised.listeners=PLAINTEXT://{BROKER},CONTROLLER://127.0.0.1:9093
+listeners={LISTENERS}
+advertised.listeners={LISTENERS}
+sasl.enabled.mechanisms=PLAIN
+listener.name.sasl_ssl.plain.sasl.jaas.config={LOGIN_MODULE} required user_ada="secret";
+ssl.keystore.type=PEM
 controller.listener.names=CONTROLLER
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL
 controller.quorum.voters=1@127.0.0.1:9093
 auto.create.topics.enable=false
 num.partitions={PARTITIONS}
@@ -29,13 +36,23 @@ transaction.state.log.min.isr=1
 """
 
 
+def make_keystore(directory: Path) -> Path:
+    """Writes a self-signed certificate to broker.crt, and returns a file that also has its key."""
+    key, certificate, keystore = (directory / f"broker.{kind}" for kind in ("key", "crt", "pem"))
+    request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=broker"]
+    request += ["-addext", "subjectAltName=IP:127.0.0.1"]
+    subprocess.run([*request, "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    keystore.write_text(key.read_text() + certificate.read_text())
+    return keystore
+
+
 def start_broker(jars: str, directory: Path) -> subprocess.Popen[bytes]:
     """Starts a broker, with the data that an earlier one has left in the directory."""
     settings = directory / "server.properties"
     java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp", f"{jars}/*"]
     java.append("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn")
     if not settings.exists():
-        settings.write_text(f"{SETTINGS}log.dirs={directory}/data\n")
+        settings.write_text(f"{SETTINGS}log.dirs={directory}/data\nssl.keystore.location={make_keystore(directory)}\n")
         subprocess.run([*java, "kafka.tools.StorageTool", "format", "-t", "Q" * 22, "-c", settings], check=True)
     return subprocess.Popen([*java, "kafka.Kafka", settings])
 

@@ -36,7 +36,7 @@ fi
 # A release has the sink beside its binary. The development build does not include it.
 sink=${quorate%/*}/quorate-kafka
 if [[ $quorate == */debug/quorate || ! -x $sink ]]; then
-    cargo build --workspace --bin quorate-kafka --test command_line
+    cargo build --workspace --features quorate-kafka/program --bin quorate-kafka --test command_line
     sink=$CARGO_TARGET_DIR/debug/quorate-kafka
 fi
 isolated timeout 20m "$python" sink.py "$quorate" "$sink" "$jars"

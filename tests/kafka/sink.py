@@ -1,6 +1,6 @@
 """Checks that a compacted topic equals its table after the sink, the broker and a node were killed, and after a join.
 
-The topic is read with librdkafka, which shares no code with the sink's client. See run.sh.
+It also checks a login over TLS, and the errors for what a broker refuses. See run.sh.
 """
 
 import json
@@ -17,8 +17,9 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from broker import BROKER, PARTITIONS, WITHIN, start_broker, wait_for_broker
+from broker import BROKER, PARTITIONS, SECURE_BROKER, WITHIN, start_broker, wait_for_broker
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 
 SERVER_PROGRAM, SINK_PROGRAM, JARS = sys.argv[1:]
 SINK = f"changes shop.orders --from oldest --to kafka://{BROKER}/orders --retry-timeout 600".split()
@@ -197,12 +198,37 @@ def check(lab: Lab) -> None:
     print(f"kafka: the topic has each of {len(expected)} row changes once, and equals the table's {len(table)} rows")
 
 
+def check_refusals(lab: Lab) -> None:
+    def deliver(address: str, **variables: str) -> subprocess.CompletedProcess[str]:
+        command = [lab.quorate, "changes", "shop.notes", "--from", "oldest", "--stop-at-end", "--to", address]
+        command += ["--retry-timeout", "600"]
+        environment = os.environ | {f"KAFKA_{name}": value for name, value in variables.items()}
+        return subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=WITHIN)
+
+    schema = "CREATE TABLE shop.notes (k int PRIMARY KEY, note text) WITH cdc = true;"
+    lab.output("shell", "--execute", f"{schema} INSERT INTO shop.notes (k, note) VALUES (1, '{'x' * 10_000}');")
+    address = f"kafka://{SECURE_BROKER}/notes"
+    login = {"SECURITY_PROTOCOL": "SASL_SSL", "SSL_CA_LOCATION": f"{lab.directory}/broker.crt", "SASL_USERNAME": "ada"}
+    result = deliver(address, **login, SASL_PASSWORD="mistyped")
+    assert result.returncode and "Authentication failed" in result.stderr and "mistyped" not in result.stderr, result
+    result = deliver(address, **login, SASL_PASSWORD="secret")
+    assert result.returncode == 0 and "delivered 1 records" in result.stderr, result
+    result = deliver(address, SECURITY_PROTOCOL="none")
+    assert result.returncode and "KAFKA_ variables" in result.stderr, result
+
+    admin = AdminClient({"bootstrap.servers": BROKER})
+    admin.create_topics([NewTopic("small", 1, 1, config={"max.message.bytes": "2000"})])["small"].result()
+    result = deliver(f"kafka://{BROKER}/small")
+    assert result.returncode and "max.message.bytes" in result.stderr, result
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="quorate-kafka-") as scratch:
         lab = Lab(Path(scratch))
         try:
             disturb(lab)
             check(lab)
+            check_refusals(lab)
         except BaseException:
             for log in sorted(lab.directory.glob("node*.log")):
                 print(log.name, *log.read_text().splitlines()[-30:], sep="\n", file=sys.stderr)

@@ -8,8 +8,8 @@ use crate::Finding;
 use crate::dependencies::{list, text};
 
 /// The Rust driver may offer optional integrations. The RocksDB library must declare the features that its binding
-/// requests, and ignores them.
-const EXEMPT: &[&str] = &["quorate-client", "rust-librocksdb-sys"];
+/// requests, and ignores them. The server does not depend on the Kafka program, whose features compile C libraries.
+const EXEMPT: &[&str] = &["quorate-client", "quorate-kafka", "rust-librocksdb-sys"];
 
 /// Reports the features in the output of `cargo metadata --no-deps`, which include optional dependencies.
 ///

@@ -1,48 +1,88 @@
-//! Tests with the client's in-process broker. `tests/kafka` has those with a real one.
+//! Tests with a model of Kafka's transactions. `tests/kafka` has those with a real broker.
 
 use super::*;
-use krafka::auth::AuthConfig;
-use krafka::error::ErrorCode;
-use krafka::testing::{ApiKey, Control, FakeBroker};
 use quorate_shell::KafkaOptions;
 use quorate_sink::{KafkaTopic, Record, RecordKind};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::ready;
 
-async fn broker() -> FakeBroker {
-    let broker = FakeBroker::start().await.unwrap();
-    broker.create_topic("orders", 2);
-    broker
+#[derive(Clone, Copy, PartialEq)]
+enum Loss {
+    Request,
+    Reply,
 }
 
-fn sender(broker: &FakeBroker, streams: &[u32]) -> KafkaDestination {
-    let options = KafkaOptions {
+#[derive(Default)]
+struct Cluster {
+    /// The number of the newest session of each cursor key.
+    epochs: BTreeMap<String, u32>,
+    cursors: Cursors,
+    values: Vec<String>,
+    /// The fault of the next commit.
+    loss: Option<Loss>,
+}
+
+struct Connection<'a> {
+    cluster: &'a RefCell<Cluster>,
+    key: String,
+}
+
+impl Broker for Connection<'_> {
+    type Session = u32;
+
+    fn open(&self) -> impl Future<Output = Result<(u32, Cursors), SinkError>> {
+        let mut cluster = self.cluster.borrow_mut();
+        let cursors = cluster.cursors.clone();
+        let epoch = cluster.epochs.entry(self.key.clone()).or_default();
+        *epoch += 1;
+        ready(Ok((*epoch, cursors)))
+    }
+
+    fn commit(&self, epoch: &u32, page: Page<'_>) -> impl Future<Output = Result<(), SinkError>> {
+        let mut cluster = self.cluster.borrow_mut();
+        let loss = cluster.loss.take();
+        let is_fenced = cluster.epochs[&self.key] != *epoch;
+        if !is_fenced && loss != Some(Loss::Request) {
+            for record in page.records {
+                let value = String::from_utf8(record.unwrap().value).unwrap();
+                cluster.values.push(value);
+            }
+            let cursor = page.cursor.to_owned();
+            cluster.cursors.insert(self.key.clone(), cursor);
+        }
+        ready(if is_fenced || loss.is_some() {
+            Err(unavailable())
+        } else {
+            Ok(())
+        })
+    }
+}
+
+fn unavailable() -> SinkError {
+    SinkError::Unavailable("no reply".to_owned())
+}
+
+fn sender<'a>(cluster: &'a RefCell<Cluster>, streams: &[u32]) -> KafkaDestination<Connection<'a>> {
+    let slot = CursorSlot::of(&KafkaOptions {
         topic: KafkaTopic {
-            brokers: broker.bootstrap_servers(),
+            brokers: "broker:9092".to_owned(),
             name: "orders".to_owned(),
         },
         streams: streams.iter().copied().collect(),
         record_bytes_max: 1_000_000,
-    };
-    KafkaDestination::new(Settings {
-        options,
-        security: AuthConfig::plaintext(),
-    })
-}
-
-fn record(value: &str, kind: RecordKind) -> Record {
-    Record {
-        key: b"1".to_vec(),
-        value: value.as_bytes().to_vec(),
-        kind,
-    }
+    });
+    let key = slot.key.clone();
+    KafkaDestination::new(Connection { cluster, key }, slot)
 }
 
 /// Delivers a page whose only record has the cursor as its value.
-async fn deliver(
-    sender: &mut KafkaDestination,
-    cursor: &str,
-    kind: RecordKind,
-) -> Result<(), SinkError> {
-    let mut records = std::iter::once(Ok::<_, SinkError>(record(cursor, kind)));
+async fn deliver(sender: &mut impl Destination, cursor: &str) -> Result<(), SinkError> {
+    let mut records = std::iter::once(Ok::<_, SinkError>(Record {
+        key: b"1".to_vec(),
+        value: cursor.as_bytes().to_vec(),
+        kind: RecordKind::Row,
+    }));
     let page = Page {
         records: &mut records,
         cursor,
@@ -51,104 +91,60 @@ async fn deliver(
     sender.deliver(page).await
 }
 
-fn committed(broker: &FakeBroker) -> Vec<String> {
-    let records = broker.committed_records("orders").unwrap();
-    let values = records
-        .iter()
-        .map(|record| record.value_str().unwrap_or("null"));
-    values.map(str::to_owned).collect()
-}
-
 #[tokio::test]
 async fn next_sender_resumes_at_the_committed_cursor() {
-    let broker = broker().await;
-    let mut first = sender(&broker, &[]);
+    let cluster = RefCell::default();
+    let mut first = sender(&cluster, &[]);
     assert_eq!(first.open().await, Ok(None));
-    deliver(&mut first, "a", RecordKind::Row).await.unwrap();
-    deliver(&mut first, "b", RecordKind::DeletedRow)
-        .await
-        .unwrap();
-    assert_eq!(committed(&broker), ["a", "b", "null"]);
-    assert_eq!(sender(&broker, &[]).open().await, Ok(Some("b".to_owned())));
+    deliver(&mut first, "a").await.unwrap();
+    deliver(&mut first, "b").await.unwrap();
+    let mut second = sender(&cluster, &[]);
+    assert_eq!(second.open().await, Ok(Some("b".to_owned())));
 }
 
 #[tokio::test]
-async fn event_goes_to_every_partition() {
-    let broker = broker().await;
-    let mut sender = sender(&broker, &[]);
-    sender.open().await.unwrap();
-    deliver(&mut sender, "a", RecordKind::Event).await.unwrap();
-    let records = broker.committed_records("orders").unwrap();
-    let mut partitions: Vec<i32> = records.iter().map(|record| record.partition).collect();
-    partitions.sort_unstable();
-    assert_eq!(partitions, [0, 1]);
-}
-
-#[tokio::test]
-async fn page_whose_commit_was_not_answered_is_not_repeated() {
-    let broker = broker().await;
-    let mut sender = sender(&broker, &[]);
-    sender.open().await.unwrap();
-    deliver(&mut sender, "a", RecordKind::Row).await.unwrap();
-    // This is the state after an attempt that has lost the reply to its commit.
-    sender.session = None;
-    sender.committed = None;
-    deliver(&mut sender, "a", RecordKind::Row).await.unwrap();
-    deliver(&mut sender, "b", RecordKind::Row).await.unwrap();
-    assert_eq!(committed(&broker), ["a", "b"]);
-}
-
-#[tokio::test]
-async fn record_that_the_broker_refuses_commits_nothing_and_can_be_repeated() {
-    let broker = broker().await;
-    let mut sender = sender(&broker, &[]);
-    sender.open().await.unwrap();
-    broker.on(ApiKey::Produce, |_| {
-        Control::Error(ErrorCode::MessageTooLarge)
-    });
-    let result = deliver(&mut sender, "a", RecordKind::Row).await;
-    assert!(
-        matches!(&result, Err(SinkError::Refused(message)) if message.contains("max.message.bytes")),
-        "{result:?}"
-    );
-    assert_eq!(committed(&broker), [""; 0]);
-    broker.clear_hooks();
-    deliver(&mut sender, "a", RecordKind::Row).await.unwrap();
-    assert_eq!(committed(&broker), ["a"]);
+async fn page_is_committed_once_whether_its_request_or_its_reply_is_lost() {
+    for loss in [Loss::Request, Loss::Reply] {
+        let cluster = RefCell::default();
+        let mut sender = sender(&cluster, &[]);
+        sender.open().await.unwrap();
+        for cursor in ["a", "b"] {
+            cluster.borrow_mut().loss = Some(loss);
+            assert_eq!(deliver(&mut sender, cursor).await, Err(unavailable()));
+            deliver(&mut sender, cursor).await.unwrap();
+        }
+        assert_eq!(cluster.borrow().values, ["a", "b"]);
+    }
 }
 
 #[tokio::test]
 async fn sender_that_was_replaced_adds_nothing() {
-    let broker = broker().await;
-    let mut old = sender(&broker, &[]);
+    let cluster = RefCell::default();
+    let mut old = sender(&cluster, &[]);
     old.open().await.unwrap();
-    let mut new = sender(&broker, &[]);
+    let mut new = sender(&cluster, &[]);
     new.open().await.unwrap();
-    deliver(&mut new, "b", RecordKind::Row).await.unwrap();
+    deliver(&mut new, "b").await.unwrap();
 
-    let fenced = deliver(&mut old, "a", RecordKind::Row).await;
-    assert!(
-        matches!(fenced, Err(SinkError::Unavailable(_))),
-        "{fenced:?}"
-    );
-    let retried = deliver(&mut old, "a", RecordKind::Row).await;
+    assert_eq!(deliver(&mut old, "a").await, Err(unavailable()));
+    let retried = deliver(&mut old, "a").await;
     assert!(
         matches!(retried, Err(SinkError::Superseded(_))),
         "{retried:?}"
     );
-    assert_eq!(committed(&broker), ["b"]);
+    assert_eq!(cluster.borrow().values, ["b"]);
 }
 
 #[tokio::test]
 async fn streams_have_their_own_cursors_and_must_not_overlap() {
-    let broker = broker().await;
-    let mut first = sender(&broker, &[0, 1]);
+    let cluster = RefCell::default();
+    let mut first = sender(&cluster, &[0, 1]);
     first.open().await.unwrap();
-    deliver(&mut first, "a", RecordKind::Row).await.unwrap();
-    assert_eq!(sender(&broker, &[2, 3]).open().await, Ok(None));
-    deliver(&mut first, "b", RecordKind::Row).await.unwrap();
+    deliver(&mut first, "a").await.unwrap();
+    assert_eq!(sender(&cluster, &[2, 3]).open().await, Ok(None));
+    deliver(&mut first, "b").await.unwrap();
     for streams in [vec![1, 2], vec![]] {
-        let result = sender(&broker, &streams).open().await;
+        let result = sender(&cluster, &streams).open().await;
         assert!(
             matches!(&result, Err(SinkError::Refused(message)) if message.contains("'0,1'")),
             "{result:?}"

@@ -2,7 +2,7 @@
 
 use crate::changes::args::ChangesArgs;
 use anyhow::{Context, anyhow, ensure};
-use quorate_sink::{Address, Destination, KafkaTopic, SinkError, Webhook, WebhookOptions};
+use quorate_sink::{Address, Destination, KafkaTopic, Webhook, WebhookOptions};
 use std::collections::BTreeSet;
 use std::env;
 use std::os::unix::process::CommandExt;
@@ -23,7 +23,7 @@ pub struct KafkaOptions {
 }
 
 /// Creates a Kafka destination, without connecting.
-pub type KafkaConnector = fn(KafkaOptions) -> Result<Box<dyn Destination>, SinkError>;
+pub type KafkaConnector = fn(KafkaOptions) -> Box<dyn Destination>;
 
 /// Returns `None` for a Kafka topic if this program has no connector.
 pub(in crate::changes) fn destination_of(
@@ -43,7 +43,7 @@ pub(in crate::changes) fn destination_of(
                 streams: args.streams.iter().cloned().flatten().collect(),
                 record_bytes_max,
             };
-            Ok(kafka.map(|connect| connect(options)).transpose()?)
+            Ok(kafka.map(|connect| connect(options)))
         }
         Address::Webhook(url) => {
             ensure!(

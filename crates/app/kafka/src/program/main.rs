@@ -2,15 +2,16 @@
 //!
 //! It is separate so that building the server does not compile a Kafka client (`docs/decisions/0119-kafka-sink.md`).
 
-mod destination;
+mod config;
+mod errors;
 mod session;
 
 use clap::Parser;
-use destination::KafkaDestination;
 use quorate_cli::terminal::printable_lines;
+use quorate_kafka::{CursorSlot, KafkaDestination};
 use quorate_shell::{ChangesArgs, KafkaOptions};
-use quorate_sink::{Destination, SinkError};
-use session::Settings;
+use quorate_sink::Destination;
+use session::Kafka;
 use std::process::ExitCode;
 
 /// Deliver the change feed of a table to Kafka, as `quorate changes --to kafka://HOST:PORT/TOPIC` does.
@@ -30,16 +31,18 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: Cli) -> anyhow::Result<ExitCode> {
-    tokio::runtime::Builder::new_multi_thread()
+    let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
-        .build()?
-        .block_on(quorate_shell::run_changes_with_kafka(cli.changes, connect))
+        .build()?;
+    let result = runtime.block_on(quorate_shell::run_changes_with_kafka(cli.changes, connect));
+    // A call that was abandoned may still wait for a broker.
+    runtime.shutdown_background();
+    result
 }
 
-fn connect(options: KafkaOptions) -> Result<Box<dyn Destination>, SinkError> {
-    let security = krafka::auth::AuthConfig::from_env()
-        .map_err(|error| SinkError::Refused(format!("cannot use the KAFKA_ variables: {error}")))?;
-    let settings = Settings { options, security };
-    Ok(Box::new(KafkaDestination::new(settings)))
+fn connect(options: KafkaOptions) -> Box<dyn Destination> {
+    let slot = CursorSlot::of(&options);
+    let kafka = Kafka::new(options, slot.clone());
+    Box::new(KafkaDestination::new(kafka, slot))
 }
