@@ -15,12 +15,14 @@ IN_MIRROR := scripts/mirror.sh
 DIST := $${DIST_DIR:-$$CARGO_TARGET_DIR/dist}
 # Cargo cannot tell clippy's results for the mirror from those for a checkout, unless their flags differ.
 CLIPPY_FLAGS := -D warnings --cfg mirror
+# Without this, the workspace leaves out the program that needs librdkafka.
+ALL_PROGRAMS := --features quorate-kafka/program
 # Cargo would run this script too, but would hide its progress.
 ROCKSDB := crates/io/storage/rocksdb/library.sh
 DEVELOPMENT_NOTE := echo 'This is a development build. For production or benchmarks, use `make install` or `make package`.'
 RELEASE_STEP := $(IN_MIRROR) scripts/progress.sh 'Compiling the release build' 22
 BUILD_ARM64 := scripts/portable.sh arm64 $(ROCKSDB) release >/dev/null && DIST_DIR=$(DIST)/arm64 scripts/portable.sh arm64 \
-	scripts/progress.sh "Compiling for Arm" 22 sh -c "scripts/release.sh && scripts/static.sh"
+	scripts/progress.sh "Compiling for Arm" 22 sh -c "scripts/release.sh && scripts/static.sh && scripts/kafka.sh"
 
 # Without the right to write there: make install PREFIX=~/.local
 PREFIX ?= /usr/local
@@ -47,9 +49,8 @@ server: setup ## the development build, which make demo, make dev and make test 
 build: rocksdb ## the release binary, its symbols beside it; prints where
 	@$(RELEASE_STEP) scripts/release.sh
 
-kafka: setup ## the program for `quorate changes --to kafka://`, which make install then includes
-	@$(IN_MIRROR) bash -c 'cargo build --release -p quorate-kafka && \
-		install -D --strip "$$CARGO_TARGET_DIR/release/quorate-kafka" "$(DIST)/quorate-kafka"'
+kafka: ## the program for `quorate changes --to kafka://`, which make install then includes
+	@$(IN_MIRROR) scripts/kafka.sh
 
 install: build ## put `quorate` on the PATH: PREFIX/bin, /usr/local by default
 	@$(IN_ENV) bash -c 'install -D "$(DIST)/quorate" "$(PREFIX)/bin/quorate"'
@@ -60,20 +61,20 @@ optimized: ## the release binary with profile-guided optimization, unless PGO=0;
 	@$(IN_MIRROR) scripts/pgo.sh scripts/release.sh
 
 # A binary is built and used in one command, because another checkout could replace it between two.
-package: kafka ## a Debian package and a tarball, with PGO unless PGO=0; prints where
-	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/release.sh && scripts/package.sh'
+package: ## a Debian package and a tarball, with PGO unless PGO=0; prints where
+	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/release.sh && scripts/kafka.sh && scripts/package.sh'
 
-image: ## a container image with the static binary alone, as an OCI layout; prints where
+image: ## a container image with the static binaries alone, as an OCI layout; prints where
 	@scripts/setup.sh image
-	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/static.sh && scripts/image.sh "$(DIST)/static/quorate" "$(DIST)/image"'
+	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/static.sh && scripts/kafka.sh && scripts/image.sh "$(DIST)/static/quorate" "$(DIST)/image"'
 
-arm64: ## on x86-64, the binaries for Arm, without PGO: one for packages, and a static one for the image; prints where
+arm64: ## on x86-64, the binaries for Arm, without PGO: dynamic ones for packages, and static ones for the image; prints where
 	@scripts/setup.sh arm64
 	@$(IN_MIRROR) bash -c '$(BUILD_ARM64)'
 
 dist: ## the files of a release, for x86-64 and Arm: tarballs, packages, wheels, an image, and their checksums; prints where
 	@scripts/setup.sh arm64 dist
-	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/release.sh && scripts/pgo.sh scripts/static.sh && $(BUILD_ARM64) && scripts/dist.sh'
+	@$(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/release.sh && scripts/pgo.sh scripts/static.sh && scripts/kafka.sh && $(BUILD_ARM64) && scripts/dist.sh'
 
 kubernetes: image ## the Helm chart in a real cluster of one machine, and under simulated failures (root, Go)
 	@scripts/setup.sh kubernetes
@@ -179,12 +180,12 @@ tidy:
 
 clippy:
 	@$(ROCKSDB) debug >/dev/null
-	@$(IN_MIRROR) scripts/progress.sh 'Running clippy' 10 cargo clippy --workspace --all-targets -- $(CLIPPY_FLAGS)
+	@$(IN_MIRROR) scripts/progress.sh 'Running clippy' 10 cargo clippy --workspace --all-targets $(ALL_PROGRAMS) -- $(CLIPPY_FLAGS)
 	@$(IN_MIRROR) cargo clippy --quiet --locked --manifest-path tests/loom/Cargo.toml --all-targets -- $(CLIPPY_FLAGS)
 
 # With the examples, cargo selects the same features as for clippy and reuses its work on the dependencies.
 doc:
-	@RUSTDOCFLAGS="-D warnings" $(IN_MIRROR) cargo doc --workspace --no-deps --lib --bin quorate --examples
+	@RUSTDOCFLAGS="-D warnings" $(IN_MIRROR) cargo doc --workspace --no-deps --lib --bin quorate --examples $(ALL_PROGRAMS)
 
 lint:
 	@scripts/lint.py

@@ -1,4 +1,4 @@
-# An image with the static binary and nothing else. Run this in the root of the repository:
+# An image with the static binaries and nothing else. Run this in the root of the repository:
 #
 #   docker build -f deploy/Dockerfile -t quorate .
 #
@@ -16,13 +16,14 @@ WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/cache \
     export QUORATE_CACHE=/cache PORTABLE=0 && scripts/env.sh scripts/pgo.sh scripts/static.sh && \
-    cp /cache/target/dist/static/quorate /quorate
+    scripts/env.sh scripts/kafka.sh && install -D -t /programs /cache/target/dist/static/quorate /cache/target/dist/static/quorate-kafka
 
 FROM scratch AS compiled
-COPY --from=compiler /quorate /quorate
+COPY --from=compiler /programs/ /programs/
 
 FROM scratch AS prebuilt
-COPY --chmod=755 quorate /quorate
+# The pattern matches quorate, and quorate-kafka if the directory has it.
+COPY --chmod=755 quorat*[ea] /programs/
 
 FROM ${PROGRAM} AS program
 # Creates the directory without a shell.
@@ -30,7 +31,7 @@ WORKDIR /empty
 
 FROM ${BASE}
 LABEL org.opencontainers.image.title=Quorate
-COPY --from=program /quorate /usr/bin/quorate
+COPY --from=program /programs/ /usr/bin/
 # A new volume takes its owner from this directory.
 COPY --from=program --chown=7000:7000 /empty /var/lib/quorate
 # For `quorate dev`: its default directory, and the parent of a temporary one.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes a container image of the statically linked program alone, as an OCI layout with the tag `quorate`:
+# Makes a container image of the statically linked program and the quorate-kafka beside it, as an OCI layout with the tag `quorate`:
 #
 #   image.sh PROGRAM FOLDER
 #
@@ -9,7 +9,7 @@ program=${1:?the path of the statically linked quorate binary}
 folder=${2:?the folder for the image}
 image=$folder:quorate
 
-headers=$(readelf --program-headers --wide "$program")
+headers=$(readelf --program-headers --wide "$program" "$program-kafka")
 if [[ $headers == *INTERP* ]]; then
     echo "image: $program is dynamically linked, and the image has no libraries: \`make image\` builds a static one" >&2
     exit 1
@@ -22,11 +22,12 @@ trap 'rm -rf "$work"' EXIT
 
 # The program is root's; the empty data directory is the node's, so that a new volume there is too.
 install -D -m 755 "$program" "$work/usr/bin/quorate"
+install -m 755 "$program-kafka" "$work/usr/bin/quorate-kafka"
 install -d -m 700 "$work/var/lib/quorate"
 # For `quorate dev`: its default directory, and the parent of a temporary one.
 install -d -m 700 "$work/quorate-dev" "$work/tmp"
 layer=(--file "$work/layer.tar" --directory "$work" --no-recursion --numeric-owner --mtime @0)
-tar --create "${layer[@]}" --owner 0 --group 0 --mode 755 . usr usr/bin usr/bin/quorate var var/lib
+tar --create "${layer[@]}" --owner 0 --group 0 --mode 755 . usr usr/bin usr/bin/quorate usr/bin/quorate-kafka var var/lib
 tar --append "${layer[@]}" --owner 7000 --group 7000 var/lib/quorate quorate-dev
 tar --append "${layer[@]}" --owner 0 --group 0 --mode 1777 tmp
 

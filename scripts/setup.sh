@@ -9,6 +9,7 @@
 #   budget       make budget
 #   pgo          profile-guided optimization
 #   image        make image
+#   kafka        make kafka
 #   arm64        make arm64
 #   dist         make dist
 #   kubernetes   make kubernetes
@@ -162,6 +163,10 @@ check() { # job
             check python
             need_program rpmbuild rpm "builds the RPM"
             python3 -c 'import venv, ensurepip' 2>/dev/null || need python3-venv "installs the wheel in its test"
+            ;;
+        kafka)
+            check build
+            need_program perl perl "configures OpenSSL"
             ;;
         kubernetes)
             check image

@@ -15,6 +15,8 @@ GCC_LICENSE = "GPL-3.0-or-later WITH GCC-exception-3.1"
 # The C and C++ libraries whose version follows the plus sign in that of their crate, with their licenses.
 BUNDLED = {
     "lz4-sys": ("lz4", "BSD-2-Clause"),
+    "openssl-src": ("openssl", "Apache-2.0"),
+    "rdkafka-sys": ("librdkafka", "BSD-2-Clause"),
     "rust-librocksdb-sys": ("rocksdb", "Apache-2.0 OR GPL-2.0-only"),
     "tikv-jemalloc-sys": ("jemalloc", "BSD-2-Clause"),
     "zstd-sys": ("zstd", "BSD-3-Clause OR GPL-2.0-only"),
@@ -51,7 +53,7 @@ def crates(machine: str, programs: list[str]) -> list[Component]:
     """Returns the third-party crates that are compiled into the programs."""
     checksums = {(item["name"], item["version"]): item.get("checksum") for item in locked_packages("Cargo.lock")}
     options = ["--locked", "--edges=normal,no-proc-macro", "--prefix=none", "--format={p}|{l}"]
-    packages = [f"--package={program}" for program in programs]
+    packages = [f"--package={program}" for program in programs] + ["--features=quorate-kafka/vendored"]
     tree = output("cargo", "tree", *options, f"--target={machine}-unknown-linux-gnu", *packages)
     # Cargo marks a repeated crate with an asterisk.
     lines = re.findall(r"^(\S+) v([^ |]+)[^|\n]*\|(.*)$", tree.replace(" (*)", ""), re.MULTILINE)

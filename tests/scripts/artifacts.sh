@@ -71,6 +71,10 @@ run_main_job() { # command that runs quorate
     row=$("${quorate[@]}" shell --host 127.0.0.3 --consistency QUORUM --format csv \
         -e 'SELECT user, item FROM shop.carts WHERE user = 7' | tail -n 1)
     [[ $row == 7,tea ]] || fail "expected the row 7,tea, got $row"
+    # No broker listens, so this error shows that the Kafka program has started its client.
+    "${quorate[@]}" shell -e "ALTER TABLE shop.carts WITH cdc = true"
+    "${quorate[@]}" changes shop.carts --to kafka://localhost:9092/carts --retry-timeout 2 2>kafka.log || true
+    grep -q 'the sink has been unavailable' kafka.log || fail "the Kafka sink did not start: $(cat kafka.log)"
     kill "$cluster"
     wait "$cluster"
 }
@@ -126,7 +130,7 @@ check_glibc() {
     mkdir -p root/{dev,etc,proc} "root$work"
     cp -a "$sysroot/lib64" root
     [[ $(chroot root /lib64/libc.so.6) == *"version 2.28."* ]] || fail "the root directory has another version of glibc"
-    install -D "$dist/quorate" root/usr/bin/quorate
+    install -D -t root/usr/bin "$dist"/quorate{,-kafka}
     echo '127.0.0.1 localhost' >root/etc/hosts
     echo 'hosts: files' >root/etc/nsswitch.conf
     mount -t proc proc root/proc
@@ -150,9 +154,11 @@ check_contents() {
     tar -xf "$release/quorate_${version}_arm64.tar.gz" -C tarball
     expected=$("$dist/quorate" --version)
     sysroot=$("$checkout/scripts/toolchain.sh" arm64)/aarch64-conda-linux-gnu/sysroot
-    for program in {deb,rpm}/usr/bin/quorate tarball/*/quorate wheel-arm64 image-arm64; do
+    for program in {deb,rpm}/usr/bin/quorate tarball/*/quorate {wheel,image}-arm64/quorate; do
         [[ $(qemu-aarch64 -L "$sysroot" "$program" --version) == "$expected" ]] || fail "$program is not $expected for Arm"
+        qemu-aarch64 -L "$sysroot" "$program-kafka" --version >/dev/null || fail "$program-kafka does not run on Arm"
     done
+    image-amd64/quorate-kafka --version >/dev/null
 }
 
 "check_$check"

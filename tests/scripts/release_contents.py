@@ -1,6 +1,6 @@
 """Checks the image index, the wheels and the bills of materials: release_contents.py RELEASE VERSION OUTPUT.
 
-It extracts their binaries into OUTPUT, as image-ARCHITECTURE and wheel-ARCHITECTURE.
+It extracts their binaries into OUTPUT/image-ARCHITECTURE and OUTPUT/wheel-ARCHITECTURE.
 """
 
 import base64
@@ -15,12 +15,14 @@ from pathlib import Path
 
 # Each architecture's name in the kernel, and its number in an ELF header.
 MACHINES = {"amd64": ("x86_64", 62), "arm64": ("aarch64", 183)}
+PROGRAMS = ("quorate", "quorate-kafka")
 release, version, output = Path(sys.argv[1]), sys.argv[2], Path(sys.argv[3])
 
 
-def save_program(kind, architecture, content):
+def save_program(kind, architecture, program, content):
     assert int.from_bytes(content[18:20], "little") == MACHINES[architecture][1], (kind, architecture)
-    path = output / f"{kind}-{architecture}"
+    path = output / f"{kind}-{architecture}" / program
+    path.parent.mkdir(exist_ok=True)
     path.write_bytes(content)
     path.chmod(0o755)
 
@@ -40,7 +42,9 @@ def check_image():
         for image in images:
             (layer,) = json.loads(blob(image))["layers"]
             with tarfile.open(fileobj=io.BytesIO(blob(layer))) as files:
-                save_program("image", image["platform"]["architecture"], files.extractfile("usr/bin/quorate").read())
+                for program in PROGRAMS:
+                    content = files.extractfile(f"usr/bin/{program}").read()
+                    save_program("image", image["platform"]["architecture"], program, content)
 
 
 def check_wheel(architecture):
@@ -51,13 +55,15 @@ def check_wheel(architecture):
         for name, digest, _ in record[:-1]:
             stored = base64.urlsafe_b64decode(digest.removeprefix("sha256=") + "=")
             assert stored == hashlib.sha256(wheel.read(name)).digest(), name
-        save_program("wheel", architecture, wheel.read(f"{package}.data/scripts/quorate"))
+        for program in PROGRAMS:
+            save_program("wheel", architecture, program, wheel.read(f"{package}.data/scripts/{program}"))
 
 
 def check_bill_of_materials(architecture):
     components = json.loads((release / f"quorate_{version}_{architecture}.cdx.json").read_text())["components"]
     names = {component["name"] for component in components}
     assert {"tokio", "ring", "rocksdb", "jemalloc", "rust-std", "libstdcxx", "glibc", "preact"} <= names, names
+    assert {"librdkafka", "openssl"} <= names, names
     # These are only built or tested with.
     assert names.isdisjoint({"bindgen", "proptest", "scylla", "syn"}), names
     assert len({component["bom-ref"] for component in components}) == len(components)

@@ -42,7 +42,7 @@ const CLI_INTRODUCTION: &str = "# Command line
 
 <!-- Generated from the --help texts by crates/app/quorate/src/reference.rs. Do not edit. -->
 
-Quorate is a single program, `quorate`. Every command prints its help with `--help`. Arguments are listed in their order, with optional ones in square brackets. The options of `quorate admin` also apply to each of its subcommands. \"As above\" refers to the nearest description of an option.
+All commands belong to the program `quorate`. Every command prints its help with `--help`. Arguments are listed in their order, with optional ones in square brackets. The options of `quorate admin` also apply to each of its subcommands. \"As above\" refers to the nearest description of an option.
 ";
 
 /// Escapes text for a cell of a Markdown table.
