@@ -11,7 +11,8 @@ const IMAGES: &str = "cdc = {'enabled': true, 'streams': 1, 'preimage': true, 'p
 
 /// Returns the images of each row of an event, as pairs.
 fn images_of(event: &Value) -> Value {
-    let rows = event["rows"].as_array().into_iter().flatten();
+    let rows = event.get("rows").and_then(Value::as_array);
+    let rows = rows.into_iter().flatten();
     rows.map(|row| {
         json!([
             row.get("before").unwrap_or(&json!("unknown")),

@@ -68,6 +68,8 @@ mod tests {
             descending: vec!["b".to_owned()],
             streams: 1,
             column_dropped_at: None,
+            has_before_images: false,
+            has_after_images: false,
         };
         let range = RangeDeletion {
             start: Some(RangeBound {

@@ -67,7 +67,7 @@ impl Lines {
         }
         if let Some(time) = resolved.and_then(|time| jiff::Timestamp::try_from(time).ok()) {
             self.line("resolved", |out| {
-                out.key("time").put(format_args!("{time:.6}"))
+                out.key("time").put(format_args!("{time:.6}"));
             });
         }
         if with_cursor {

@@ -83,7 +83,7 @@ impl<'a> Records<'a> {
         for event in &page.events {
             match event {
                 ChangeEvent::Change(change) => {
-                    records.add_partition(Some(change), &change.partition)?
+                    records.add_partition(Some(change), &change.partition)?;
                 }
                 ChangeEvent::Stored(partition) => records.add_partition(None, partition)?,
                 ChangeEvent::Truncate => records.add_unlisted(Item::Truncate, "a TRUNCATE")?,
