@@ -70,6 +70,27 @@ fn frame_that_is_refused_before_the_executor_is_counted() -> anyhow::Result<()> 
 }
 
 #[test]
+fn failed_call_about_a_named_consumer_is_counted_once_with_its_cause() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let client = create_table(cluster, 1).await?;
+        client
+            .execute("ALTER TABLE shop.events WITH cdc = true", ())
+            .await?;
+        let remove = ["consumers", "drop", "shop.events", "search"];
+        fails_with(cluster.admin(1, &remove).await, "no consumer named search")?;
+        until("the error is listed", TWO_MINUTES, async || {
+            let errors = report(cluster, 1, "errors").await?.errors;
+            let is_listed = errors
+                .iter()
+                .any(|stats| stats.cause == "A named consumer does not exist" && stats.count == 1);
+            ensure!(is_listed, "{errors:?}");
+            Ok(())
+        })
+        .await
+    })
+}
+
+#[test]
 fn grpc_client_without_tls_is_counted() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).secured(), async |cluster| {
         let refusals = async || {

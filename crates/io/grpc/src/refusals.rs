@@ -58,6 +58,21 @@ pub(crate) fn count_consumer(
     }
 }
 
+/// Counts the error of a call about a named consumer. Unlike the interruption of a stream, every such error is a failed
+/// request: a member that cannot sync loses its lease.
+#[cold]
+pub(crate) fn count_consumer_call(
+    frontend: &impl Frontend,
+    error: &FeedError,
+    login: Option<&Login>,
+    client: Option<SocketAddr>,
+) {
+    match error {
+        FeedError::Request(error) => count(frontend, error, login, client),
+        other => count_consumer(frontend, other, login, client),
+    }
+}
+
 /// Counts a client that has failed to set up TLS.
 pub(crate) fn count_handshake(
     frontend: &impl Frontend,

@@ -11,6 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
 use quorate_coordinator::RequestOutcome;
+use quorate_feed::FeedError;
 use quorate_net::poll_in_turn;
 use quorate_proto::{LOGIN_TIME_LEFT_HEADER, decode_request};
 use quorate_request::{
@@ -63,6 +64,19 @@ fn streaming_response<T: Outbound + Send + 'static, M>(
     let body = Body::new(MessageBody::new(messages));
     response.extensions_mut().insert(RawBody::new(body));
     response
+}
+
+/// Returns the response to a call about a named consumer, and counts its error.
+fn consumer_response<T>(
+    frontend: &impl Frontend,
+    caller: &Caller,
+    reply: Result<T, FeedError>,
+) -> Result<Response<T>, Status> {
+    reply.map(Response::new).map_err(|error| {
+        let client = Some(caller.connection.address);
+        refusals::count_consumer_call(frontend, &error, caller.login.as_ref(), client);
+        errors::feed_status(&error)
+    })
 }
 
 /// Counts an error, unless the node has done so.
@@ -230,9 +244,7 @@ impl<F: Frontend> Quorate for Service<F> {
     ) -> Result<Response<proto::SyncConsumerResponse>, Status> {
         let caller = Caller::of(&request)?;
         let reply = consumers::sync(&self.frontend, request.into_inner(), &caller).await;
-        reply
-            .map(Response::new)
-            .map_err(|error| errors::feed_status(&error))
+        consumer_response(&self.frontend, &caller, reply)
     }
 
     async fn list_consumers(
@@ -241,9 +253,7 @@ impl<F: Frontend> Quorate for Service<F> {
     ) -> Result<Response<proto::ListConsumersResponse>, Status> {
         let caller = Caller::of(&request)?;
         let reply = consumers::list(&self.frontend, request.into_inner(), &caller).await;
-        reply
-            .map(Response::new)
-            .map_err(|error| errors::feed_status(&error))
+        consumer_response(&self.frontend, &caller, reply)
     }
 
     async fn alter_consumer(
@@ -252,9 +262,7 @@ impl<F: Frontend> Quorate for Service<F> {
     ) -> Result<Response<proto::Void>, Status> {
         let caller = Caller::of(&request)?;
         let reply = consumers::alter(&self.frontend, request.into_inner(), &caller).await;
-        reply
-            .map(Response::new)
-            .map_err(|error| errors::feed_status(&error))
+        consumer_response(&self.frontend, &caller, reply)
     }
 
     async fn watch(

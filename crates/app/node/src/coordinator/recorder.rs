@@ -204,6 +204,15 @@ impl Recorder {
             .is_some_and(|state| state.has_read.load(Relaxed))
     }
 
+    /// Discards the description of a failure that the request has survived, so that no later error gets it.
+    #[cold]
+    pub(crate) fn forget_failure(&self) {
+        self.update(|recording| {
+            recording.explanation = None;
+            recording.failed_part = None;
+        });
+    }
+
     /// Notes that a step ended `elapsed` after the start of the request.
     pub(crate) fn end_step(&self, name: &'static str, elapsed: Duration) {
         self.update(|recording| recording.timeline.end_step(name, elapsed));

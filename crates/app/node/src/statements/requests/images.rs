@@ -119,6 +119,7 @@ impl<W: World> ImageReader<W> {
                 // A write that can meet its own level must not depend on more replicas, and a row that cannot be read
                 // must remain deletable.
                 Err(RequestError::Unavailable { .. } | RequestError::ReadFailure { .. }) => {
+                    write.recorder.forget_failure();
                     return Ok(None);
                 }
                 Err(error) => return Err(error),

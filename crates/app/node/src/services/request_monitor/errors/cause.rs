@@ -11,7 +11,7 @@ const MESSAGES_OF_NAMES: [(&str, &str); 5] = [
     ("No keyspace has been specified", ""),
 ];
 /// Parts of messages that may go on to quote values, each with the cause that is shown instead.
-const CAUSES: [(&str, &str); 11] = [
+const CAUSES: [(&str, &str); 15] = [
     ("value constraint", "A value violates a constraint"),
     ("Guardrail ", "The request violates a guardrail"),
     ("ALLOW FILTERING", "The query needs ALLOW FILTERING"),
@@ -20,6 +20,19 @@ const CAUSES: [(&str, &str); 11] = [
     ("Request is too big", "The request is too large"),
     ("bind variables", "The values do not match the markers"),
     ("in the future", "A timestamp is too far in the future"),
+    (
+        "has lost its lease",
+        "A consumer's member has lost its lease",
+    ),
+    ("has no consumer named", "A named consumer does not exist"),
+    (
+        "Another role has created the consumer",
+        "A named consumer belongs to another role",
+    ),
+    (
+        "named consumers need format level",
+        "Named consumers need a finalized upgrade",
+    ),
     (
         "The consumer cannot start",
         "A consumer's cursor is invalid or has expired, or its table has no CDC",
