@@ -235,6 +235,15 @@ groups:
           summary: "A consumer of the change feed of {{ $labels.keyspace }}.{{ $labels.table }} is behind by more than three quarters of the ttl, so its cursor may soon expire."
           description: "Speed the consumer up. `quorate admin doctor` names the node to which it is connected."
           runbook_url: "docs/runbooks/stalled-feed.md"
+      - alert: QuorateFeedNamedConsumerBehind
+        expr: "max by (job, namespace, cluster, keyspace, table, consumer) (quorate_feed_named_consumer_stopped > 0 or quorate_feed_named_consumer_lag_ratio > 0.75)"
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The consumer {{ $labels.consumer }} of {{ $labels.keyspace }}.{{ $labels.table }} has stopped, or its changes will soon expire."
+          description: "Start a member, or drop the consumer."
+          runbook_url: "docs/runbooks/stalled-feed.md"
       - alert: QuorateRepairOld
         expr: "quorate_repair_age_seconds > ignoring (keyspace, table) group_left () (3 * quorate_repair_interval_seconds)"
         for: 1h

@@ -324,6 +324,9 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
             cluster.admin(1, &["repair"]).await?;
             exercise_consistency(cluster).await?;
             create_feed(cluster).await?;
+            // A named consumer has series from its first join, also after its member has left.
+            let changes = cluster.client().await?.changes("shop", "followed");
+            changes.join("search").await?.leave().await?;
             add_paused_node(cluster, &gate, FEW_SCANS).await?;
             gate.open();
             let directory = tempfile::tempdir()?;

@@ -283,7 +283,11 @@ fn consumer_that_was_stopped_for_twice_the_ttl_resumes() -> anyhow::Result<()> {
         ensure!(String::from_utf8(doctor.stdout)?.contains("feed_consumer_stopped"));
 
         ensure!(keys_of(&printed(cluster, "shop.notes --from oldest").await?).is_empty());
-        ensure!(keys_of(&printed(cluster, read).await?).into_iter().eq(0..20));
+        ensure!(
+            keys_of(&printed(cluster, read).await?)
+                .into_iter()
+                .eq(0..20)
+        );
         Ok(())
     })
 }
