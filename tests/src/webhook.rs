@@ -21,7 +21,8 @@ pub struct Post {
 
 #[derive(Debug)]
 struct State {
-    status: u16,
+    /// The status codes of the responses, which repeat in this order.
+    statuses: Vec<u16>,
     posts: Vec<Post>,
 }
 
@@ -39,7 +40,7 @@ impl Webhook {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("http://{}/rows", listener.local_addr()?);
         let state = Arc::new(Mutex::new(State {
-            status: 200,
+            statuses: vec![200],
             posts: Vec::new(),
         }));
         let shared = Arc::clone(&state);
@@ -59,7 +60,12 @@ impl Webhook {
 
     /// Sets the status code of later responses.
     pub fn answer_with(&self, status: u16) {
-        lock(&self.state).status = status;
+        self.answer_in_turn(&[status]);
+    }
+
+    /// Makes later responses have each of these status codes in turn.
+    pub fn answer_in_turn(&self, statuses: &[u16]) {
+        lock(&self.state).statuses = statuses.to_vec();
     }
 
     /// Returns all requests so far.
@@ -93,7 +99,8 @@ async fn answer(stream: TcpStream, state: &Mutex<State>) -> anyhow::Result<()> {
     let body = String::from_utf8(body)?;
     let status = {
         let mut state = lock(state);
-        let status = state.status;
+        let status = *state.statuses.first().context("no status")?;
+        state.statuses.rotate_left(1);
         state.posts.push(Post {
             headers,
             body,

@@ -194,6 +194,28 @@ fn oversized_record_stops_the_sink_or_has_only_its_key() -> anyhow::Result<()> {
 }
 
 #[test]
+fn rate_limited_webhook_gets_each_request_of_a_page_once() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let client = shop(cluster, 1, &[NOTES]).await?;
+        for c in 0..10 {
+            add_note(&client, 1, c, "a").await?;
+        }
+        let read = "shop.notes --from oldest --max-record-bytes 1024";
+        // Once all changes are published, they are in one page.
+        delivered(cluster, read).await?;
+        let webhook = Webhook::start().await?;
+        webhook.answer_in_turn(&[200, 429]);
+        printed(cluster, &format!("{read} --to {}", webhook.url())).await?;
+        let records = records_of(&webhook.posts())?;
+        ensure!(
+            field(&records, "/key/c") == json!([0, 1, 2, 3, 4, 5, 6, 7, 8, 9]),
+            "{records:?}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
 fn position_moves_only_after_the_webhook_has_accepted_a_page() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("cursor");

@@ -37,6 +37,8 @@ pub struct Webhook {
     client: reqwest::Client,
     url: Url,
     body_bytes_max: usize,
+    /// The number of requests of the unfinished page that have been accepted.
+    accepted: u64,
 }
 
 fn refused(reason: impl Display) -> SinkError {
@@ -73,10 +75,11 @@ impl Webhook {
             client,
             url,
             body_bytes_max: options.body_bytes_max,
+            accepted: 0,
         })
     }
 
-    async fn post_page(&self, page: Page<'_>) -> Result<(), SinkError> {
+    async fn post_page(&mut self, page: Page<'_>) -> Result<(), SinkError> {
         let mut body = Body::default();
         let mut index = 0;
         for record in page.records {
@@ -84,8 +87,12 @@ impl Webhook {
             if body.bytes_with(&record) > self.body_bytes_max
                 && let Some(full) = body.finish()
             {
-                let key = idempotency_key(page.cursor, index, &full);
-                self.post(full, key, page.fence).await?;
+                // Repeating the accepted requests could use up a rate limit, so that the page would never end.
+                if index >= self.accepted {
+                    let key = idempotency_key(page.cursor, index, &full);
+                    self.post(full, key, page.fence).await?;
+                    self.accepted += 1;
+                }
                 index += 1;
             }
             body.push(&record);
@@ -94,6 +101,7 @@ impl Webhook {
             let key = idempotency_key(page.cursor, index, &last);
             self.post(last, key, page.fence).await?;
         }
+        self.accepted = 0;
         Ok(())
     }
 
@@ -121,6 +129,7 @@ impl Webhook {
 
 impl Destination for Webhook {
     fn open(&mut self) -> Attempt<'_, Option<String>> {
+        self.accepted = 0;
         Box::pin(std::future::ready(Ok(None)))
     }
 
