@@ -216,6 +216,26 @@ fn rate_limited_webhook_gets_each_request_of_a_page_once() -> anyhow::Result<()>
 }
 
 #[test]
+fn changes_that_are_delivered_again_have_a_new_idempotency_key() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let client = shop(cluster, 1, &[NOTES, IMAGES]).await?;
+        add_note(&client, 1, 1, "a").await?;
+        let webhook = Webhook::start().await?;
+        let read = format!("shop.notes --from oldest --images --to {}", webhook.url());
+        for _ in 0..2 {
+            printed(cluster, &read).await?;
+        }
+        let posts = webhook.posts();
+        ensure!(
+            posts.len() == 2 && posts[0].body == posts[1].body,
+            "{posts:?}"
+        );
+        ensure!(posts[0].headers["idempotency-key"] != posts[1].headers["idempotency-key"]);
+        Ok(())
+    })
+}
+
+#[test]
 fn position_moves_only_after_the_webhook_has_accepted_a_page() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("cursor");

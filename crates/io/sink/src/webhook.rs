@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{StatusCode, Url};
-use ring::digest::{Context, SHA256};
+use ring::rand::{SecureRandom, SystemRandom};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
@@ -39,6 +39,8 @@ pub struct Webhook {
     body_bytes_max: usize,
     /// The number of requests of the unfinished page that have been accepted.
     accepted: u64,
+    /// The idempotency key of the request after those, if it has been sent.
+    pending_key: Option<String>,
 }
 
 fn refused(reason: impl Display) -> SinkError {
@@ -76,6 +78,7 @@ impl Webhook {
             url,
             body_bytes_max: options.body_bytes_max,
             accepted: 0,
+            pending_key: None,
         })
     }
 
@@ -89,8 +92,7 @@ impl Webhook {
             {
                 // Repeating the accepted requests could use up a rate limit, so that the page would never end.
                 if index >= self.accepted {
-                    let key = idempotency_key(page.cursor, index, &full);
-                    self.post(full, key, page.fence).await?;
+                    self.post(full, page.fence).await?;
                     self.accepted += 1;
                 }
                 index += 1;
@@ -98,14 +100,18 @@ impl Webhook {
             body.push(&record);
         }
         if let Some(last) = body.finish() {
-            let key = idempotency_key(page.cursor, index, &last);
-            self.post(last, key, page.fence).await?;
+            self.post(last, page.fence).await?;
         }
         self.accepted = 0;
         Ok(())
     }
 
-    async fn post(&self, body: Vec<u8>, key: String, fence: Option<u64>) -> Result<(), SinkError> {
+    async fn post(&mut self, body: Vec<u8>, fence: Option<u64>) -> Result<(), SinkError> {
+        let key = match self.pending_key.take() {
+            Some(key) => key,
+            None => new_idempotency_key()?,
+        };
+        self.pending_key = Some(key.clone());
         let mut request = self
             .client
             .post(self.url.clone())
@@ -123,13 +129,16 @@ impl Webhook {
             }
             SinkError::Unavailable(format!("the webhook at {origin} did not answer: {cause}"))
         })?;
-        check_status(&origin, response.status())
+        check_status(&origin, response.status())?;
+        self.pending_key = None;
+        Ok(())
     }
 }
 
 impl Destination for Webhook {
     fn open(&mut self) -> Attempt<'_, Option<String>> {
         self.accepted = 0;
+        self.pending_key = None;
         Box::pin(std::future::ready(Ok(None)))
     }
 
@@ -167,14 +176,14 @@ fn check_status(origin: &str, status: StatusCode) -> Result<(), SinkError> {
     }
 }
 
-/// The body is part of the key, because a page that is read again can have newer rows. Its place is too, because a row
-/// can return to an earlier value. A receiver that skips a known key then never skips news.
-fn idempotency_key(cursor: &str, index: u64, body: &[u8]) -> String {
-    let mut hash = Context::new(&SHA256);
-    hash.update(&index.to_be_bytes());
-    hash.update(cursor.as_bytes());
-    hash.update(body);
-    URL_SAFE_NO_PAD.encode(hash.finish())
+/// Returns a random key. One that follows from the position or the body would recur when changes are delivered again. A
+/// receiver could then apply regrouped older records, and skip the newer ones that it has seen before.
+fn new_idempotency_key() -> Result<String, SinkError> {
+    let mut bytes = [0; 16];
+    SystemRandom::new()
+        .fill(&mut bytes)
+        .map_err(|_| refused("the system has no source of random numbers"))?;
+    Ok(URL_SAFE_NO_PAD.encode(bytes))
 }
 
 /// The unfinished body of a request.
@@ -235,15 +244,6 @@ mod tests {
         );
         assert_eq!(text.len(), bytes);
         assert_eq!(body.finish(), None);
-    }
-
-    #[test]
-    fn idempotency_key_depends_on_the_place_and_the_body() {
-        let key = idempotency_key("a", 0, b"{}");
-        assert_eq!(key, idempotency_key("a", 0, b"{}"));
-        assert_ne!(key, idempotency_key("b", 0, b"{}"));
-        assert_ne!(key, idempotency_key("a", 1, b"{}"));
-        assert_ne!(key, idempotency_key("a", 0, b"[]"));
     }
 
     #[test]
