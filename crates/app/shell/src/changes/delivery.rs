@@ -204,12 +204,14 @@ impl<'a> Pipeline<'a> {
             let mut retries = Retries::new(self.args.retry_timeout, &self.metrics);
             let totals = loop {
                 let mut encoder = records.encoder();
+                let mut tracked = retries.track(&mut encoder);
                 let attempt = self.destination.deliver(Page {
-                    records: &mut encoder,
+                    records: &mut tracked,
                     cursor: &page.cursor,
                     fence,
                 });
                 if retries.attempt(attempt).await?.is_some() {
+                    drop(tracked);
                     break encoder.totals;
                 }
             };
