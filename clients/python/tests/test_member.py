@@ -71,4 +71,5 @@ def test_lost_lease_discards_pages_and_joins_with_a_new_id(joined):
     assert caught.value.reason is FeedReason.LEASE_LOST
     assert (next(member).cursor, member.fence) == ("6", 2)
     assert node.syncs[-1].member != node.syncs[0].member
+    assert [sync.member for sync in node.syncs if sync.leave] == [node.syncs[0].member]
     assert all(sync.cursor == "" for sync in node.syncs if sync.member != node.syncs[0].member)

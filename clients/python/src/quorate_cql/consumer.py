@@ -105,13 +105,8 @@ class Member:
         self._has_ended = True
         if self._reader is not None:
             self._reader.close()
-        self._request.leave = True
         try:
-            self._call()
-        except FeedError as error:
-            # An earlier attempt may have succeeded.
-            if error.reason is not FeedReason.LEASE_LOST:
-                raise
+            self._leave()
         finally:
             self._link.close()
 
@@ -120,6 +115,18 @@ class Member:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _leave(self) -> None:
+        self._request.leave = True
+        try:
+            self._call()
+        except FeedError as error:
+            # An earlier attempt may have succeeded.
+            if error.reason is not FeedReason.LEASE_LOST:
+                raise
+        finally:
+            self._request.leave = False
+            self._lease_end = 0
 
     def _finish_page(self) -> None:
         if self._returned is not None:
@@ -141,8 +148,9 @@ class Member:
             assignment = self._call()
         except FeedError as error:
             if error.reason is FeedReason.LEASE_LOST:
+                # After a reset, the streams would otherwise stay unassigned until the lease has ended.
+                self._leave()
                 self._request.member = str(uuid.uuid4())
-                self._lease_end = 0
                 self._assign(message("SyncConsumerResponse")())
             raise
         self._next_sync = time.monotonic() + _SYNC_INTERVAL

@@ -67,12 +67,14 @@ struct Member {
     /// The streams that it may still be reading. They include the assigned ones.
     held: Vec<u8>,
     is_exclusive: bool,
+    /// Whether the consumer has been reset since it joined. It can then only leave.
+    is_revoked: bool,
 }
 
 fields! {
     Group { name, role, retention_secs, table, feed, truncated, scan, streams, members, last_fence }
     Progress { place, epoch, rescans, watermark_max_secs, resolved_micros }
-    Member { id, expires_micros, fence, assigned, confirmed_fence, held, is_exclusive }
+    Member { id, expires_micros, fence, assigned, confirmed_fence, held, is_exclusive, is_revoked }
 }
 
 /// A member's periodic request. Repeating it is safe.
@@ -200,9 +202,16 @@ impl Group {
         }
     }
 
-    /// Moves to another position, and ends all leases.
+    /// Moves to another position. A member may be processing a page, so its streams stay unassigned until it leaves or
+    /// its lease ends (**CF8**).
     pub fn reset(&mut self, start: &Cursor) {
+        let mut members = std::mem::take(&mut self.members);
+        members.retain(|member| !member.held.is_empty());
+        for member in &mut members {
+            member.is_revoked = true;
+        }
         *self = Self {
+            members,
             retention_secs: self.retention_secs,
             last_fence: self.last_fence,
             ..Self::new(self.name.clone(), self.role.clone(), start)
@@ -265,7 +274,10 @@ impl Group {
                 (self.members.len(), member)
             }
         };
-        if !(member.confirmed_fence..=member.fence).contains(&sync.fence) {
+        if member.is_revoked && sync.is_leaving {
+            return Ok(Assignment::default());
+        }
+        if member.is_revoked || !(member.confirmed_fence..=member.fence).contains(&sync.fence) {
             return Err(FeedError::LeaseLost(self.name.clone()));
         }
         if let Some(cursor) = &sync.acknowledged {

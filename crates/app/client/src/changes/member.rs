@@ -256,8 +256,10 @@ impl ConsumerMember {
                 Ok(())
             }
             Err(error @ ChangeError::LeaseLost(_)) => {
-                self.request.member = Uuid::new_v4().to_string();
                 self.lease_end = Instant::now();
+                // After a reset, the streams would otherwise stay unassigned until the lease has ended.
+                self.send_leave().await?;
+                self.request.member = Uuid::new_v4().to_string();
                 self.assign(proto::SyncConsumerResponse::default());
                 Err(error)
             }

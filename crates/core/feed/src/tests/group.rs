@@ -106,14 +106,14 @@ fn member_whose_streams_were_taken_cannot_acknowledge() {
 }
 
 #[test]
-fn reset_ends_the_leases_and_an_old_request_moves_nothing_back() {
+fn reset_revokes_the_leases_and_an_old_request_moves_nothing_back() {
     let (mut group, first, second) = shared();
     sync(&mut group, "a", &advanced(first.clone(), 5));
     sync(&mut group, "a", &advanced(first.clone(), 4));
-    assert_eq!(group.places()[0].1.offset, 5);
+    assert_eq!(group.places()[0].1.offset, 5, "CF9");
 
     let foreign = Assignment {
-        cursor: second.cursor,
+        cursor: second.cursor.clone(),
         ..first.clone()
     };
     let refusal = group
@@ -128,9 +128,22 @@ fn reset_ends_the_leases_and_an_old_request_moves_nothing_back() {
             .sync(&request("a", &first), Epoch::NONE, SECOND),
         Err(FeedError::LeaseLost(_))
     ));
-    let rejoined = join(&mut group, "c");
-    assert!(rejoined.fence > second.fence);
-    assert_eq!(rejoined.cursor, Some(first_cursor(4)));
+    let waiting = join(&mut group, "c");
+    assert_eq!(waiting.cursor, None, "CF8");
+
+    let leave = MemberSync {
+        is_leaving: true,
+        ..request("a", &advanced(first, 9))
+    };
+    group.sync(&leave, Epoch::NONE, SECOND).unwrap();
+    let half = sync(&mut group, "c", &waiting);
+    assert_eq!(streams_of(&half), [0, 1]);
+    // The lease of the other member ends.
+    let whole = group
+        .sync(&request("c", &half), Epoch::NONE, 40 * SECOND)
+        .unwrap();
+    assert!(whole.fence > second.fence);
+    assert_eq!(whole.cursor, Some(first_cursor(4)));
 }
 
 #[test]

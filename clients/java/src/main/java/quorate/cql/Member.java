@@ -135,6 +135,14 @@ public final class Member implements Pages {
         if (reader != null) {
             reader.close();
         }
+        try {
+            leave();
+        } finally {
+            link.close();
+        }
+    }
+
+    private void leave() {
         request.setLeave(true);
         try {
             call();
@@ -144,7 +152,8 @@ public final class Member implements Pages {
                 throw error;
             }
         } finally {
-            link.close();
+            request.setLeave(false);
+            leaseEnd = System.nanoTime();
         }
     }
 
@@ -183,8 +192,9 @@ public final class Member implements Pages {
             nextSync = System.nanoTime() + SYNC_INTERVAL.toNanos();
         } catch (FeedException error) {
             if (error.reason() == FeedException.Reason.LEASE_LOST) {
+                // After a reset, the streams would otherwise stay unassigned until the lease has ended.
+                leave();
                 request.setMember(UUID.randomUUID().toString());
-                leaseEnd = System.nanoTime();
                 assign(SyncConsumerResponse.getDefaultInstance());
             }
             throw error;

@@ -107,6 +107,7 @@ class MemberTest {
         losesLease = true;
         assignment = assignment(2, "5");
         assertEquals(FeedException.Reason.LEASE_LOST, assertThrows(FeedException.class, member::acknowledge).reason());
+        assertTrue(lastSync().getLeave());
         assertEquals("6", member.next().cursor());
         assertNotEquals(syncs.get(0).getMember(), lastSync().getMember());
         assertEquals("", lastSync().getCursor());
