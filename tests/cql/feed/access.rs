@@ -44,6 +44,14 @@ fn feed_needs_select_for_each_page_and_is_masked_and_audited() -> anyhow::Result
             posts.contains("hidden") && !posts.contains("secret"),
             "{posts}"
         );
+        run(
+            &admin,
+            &["ALTER TABLE shop.notes ALTER c MASKED WITH DEFAULT"],
+        )
+        .await?;
+        let refused = as_bob(&format!("--from oldest --to {}", webhook.url())).await;
+        fails_with(refused, "the primary key is masked")?;
+        run(&admin, &["ALTER TABLE shop.notes ALTER c DROP MASKED"]).await?;
         ensure!(
             json!(printed(cluster, "shop.notes --from oldest").await?)
                 .to_string()

@@ -70,13 +70,18 @@ async fn send_pages<F: Frontend>(
     let mut chosen: Option<Box<TableSchema>> = None;
     let mut subscription = subscription_of(&frontend.metadata(), request)?;
     caller.complete(&mut subscription.options, &subscription.held);
-    let mut sent_schema: Option<Arc<TableSchema>> = None;
+    let mut sent_schema: Option<(Arc<TableSchema>, bool)> = None;
     // Only one page is read ahead, so a slow consumer costs bounded memory.
     while pages.reserve().await.is_ok() {
         let page = frontend.next_changes(&mut subscription).await?;
+        let mut columns_of_page = page.table.columns().iter();
+        let has_masked_key = page.hides_values
+            && columns_of_page.any(|column| column.is_primary_key() && column.mask.is_some());
         let is_schema_known = sent_schema
-            .replace(page.table.clone())
-            .is_some_and(|sent| Arc::ptr_eq(&sent, &page.table));
+            .replace((page.table.clone(), has_masked_key))
+            .is_some_and(|(table, had_masked_key)| {
+                Arc::ptr_eq(&table, &page.table) && had_masked_key == has_masked_key
+            });
         if !is_schema_known && !columns.is_empty() {
             let table = with_chosen_columns(&page.table, &columns)
                 .map_err(|refused| RequestError::Invalid(refused.to_string()))?;
@@ -84,7 +89,8 @@ async fn send_pages<F: Frontend>(
         }
         let chosen = chosen.as_deref();
         let without_events = proto::ChangesResponse {
-            schema: (!is_schema_known).then(|| schema_of(chosen.unwrap_or(&page.table))),
+            schema: (!is_schema_known)
+                .then(|| schema_of(chosen.unwrap_or(&page.table), has_masked_key)),
             events: Vec::new(),
             cursor: encode_cursor(&frontend.metadata(), &page.table, &page.cursor),
             caught_up: page.is_caught_up,
@@ -170,7 +176,7 @@ fn subscription_of(
     })
 }
 
-fn schema_of(table: &TableSchema) -> proto::ChangeSchema {
+fn schema_of(table: &TableSchema, has_masked_key: bool) -> proto::ChangeSchema {
     let column = |column: &Column| {
         convert::column(&ColumnSpec {
             keyspace: table.keyspace.clone(),
@@ -197,5 +203,6 @@ fn schema_of(table: &TableSchema) -> proto::ChangeSchema {
         streams: table.options.cdc.unwrap_or_default().streams.into(),
         has_before_images: table.options.cdc_images.has_before(),
         has_after_images: table.options.cdc_images.postimage,
+        has_masked_key,
     }
 }

@@ -86,6 +86,7 @@ impl Decoder {
                 column_dropped_at: schema.column_dropped_at,
                 has_before_images: schema.has_before_images,
                 has_after_images: schema.has_after_images,
+                has_masked_key: schema.has_masked_key,
             }),
         })
     }

@@ -47,6 +47,8 @@ pub struct ChangeSchema {
     pub has_before_images: bool,
     /// Whether the feed has the setting `postimage`, which fills [`RowChange::after`].
     pub has_after_images: bool,
+    /// Whether a mask hides a part of the primary key, so that different rows can show the same key.
+    pub has_masked_key: bool,
 }
 
 /// An event of a change feed.

@@ -70,6 +70,7 @@ mod tests {
             column_dropped_at: None,
             has_before_images: false,
             has_after_images: false,
+            has_masked_key: false,
         };
         let range = RangeDeletion {
             start: Some(RangeBound {

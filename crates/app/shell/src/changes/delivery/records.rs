@@ -72,6 +72,10 @@ impl<'a> Records<'a> {
             let message = "--images needs the table's cdc setting 'postimage': true";
             return Err(SinkError::Refused(message.to_owned()));
         }
+        if page.schema.has_masked_key {
+            let message = "the primary key is masked, so different rows would replace each other; grant UNMASK on the table to this role";
+            return Err(SinkError::Refused(message.to_owned()));
+        }
         let mut records = Self {
             args,
             schema: &page.schema,
