@@ -220,6 +220,9 @@ def check_refusals(lab: Lab) -> None:
     admin.create_topics([NewTopic("small", 1, 1, config={"max.message.bytes": "2000"})])["small"].result()
     result = deliver(f"kafka://{BROKER}/small")
     assert result.returncode and "max.message.bytes" in result.stderr, result
+    admin.create_topics([NewTopic("plain.cursor", 1, 1)])["plain.cursor"].result()
+    result = deliver(f"kafka://{BROKER}/plain")
+    assert result.returncode and "cleanup.policy" in result.stderr, result
 
 
 def main() -> None:

@@ -5,7 +5,7 @@ use crate::errors::{ConnectionErrors, is_refusal};
 use quorate_kafka::{Broker, CursorSlot, Cursors};
 use quorate_shell::KafkaOptions;
 use quorate_sink::{Page, RecordKind, SinkError};
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
@@ -103,6 +103,31 @@ impl Kafka {
         }
     }
 
+    /// Refuses a cursor topic that deletes old records, because the sink would then silently start again. A user who may
+    /// not read the topic's settings gets none.
+    async fn check_cursor_topic(&self) -> Result<(), SinkError> {
+        let classify = |error: KafkaError| self.classify(&error);
+        let admin: AdminClient<DefaultClientContext> = config::connection(&self.options)
+            .create()
+            .map_err(classify)?;
+        let topic = ResourceSpecifier::Topic(&self.slot.topic);
+        let options = AdminOptions::new().request_timeout(Some(STEP_TIMEOUT));
+        let described = admin.describe_configs([&topic], &options).await;
+        let deletes = described
+            .map_err(classify)?
+            .iter()
+            .flatten()
+            .filter_map(|settings| settings.get("cleanup.policy")?.value.as_ref())
+            .any(|policy| policy.contains("delete"));
+        if deletes {
+            return Err(SinkError::Refused(format!(
+                "the Kafka topic {} could delete the cursor; set its cleanup.policy to compact",
+                self.slot.topic
+            )));
+        }
+        Ok(())
+    }
+
     fn cursor_record<'a>(&'a self, key: &'a [u8], cursor: &'a str) -> Outgoing<'a> {
         Outgoing::to(&self.slot.topic)
             .key(key)
@@ -152,7 +177,9 @@ impl Broker for Kafka {
     async fn open(&self) -> Result<(Session, Cursors), SinkError> {
         self.errors.clear();
         let result = Box::pin(self.connect()).await;
-        result.map_err(|error| self.classify(&error))
+        let opened = result.map_err(|error| self.classify(&error))?;
+        Box::pin(self.check_cursor_topic()).await?;
+        Ok(opened)
     }
 
     async fn commit(&self, session: &Session, page: Page<'_>) -> Result<(), SinkError> {
