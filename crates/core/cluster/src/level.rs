@@ -95,7 +95,7 @@ impl Level {
     /// The first level at which a change feed can be published within one datacenter.
     pub(crate) const FEED_DATACENTER: Self = Self(6);
     /// The first level at which changes can have the images of their rows.
-    pub(crate) const FEED_IMAGES: Self = Self(6);
+    pub const FEED_IMAGES: Self = Self(6);
     /// The first level at which a consumer's cursor lists the rows that it must read again from all replicas.
     pub const FEED_RESCANS: Self = Self(6);
     /// The first level at which nodes wake the sequencer of an idle stream, and offer it stubs for large changes.

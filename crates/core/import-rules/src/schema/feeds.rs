@@ -2,15 +2,20 @@
 //! row would otherwise become a change.
 
 use super::{Row, ddl};
-use quorate_cluster::{Property, TableOptions};
+use quorate_cluster::{Level, Property, TableOptions};
 use quorate_value::Scalar;
 use quorate_value::text::parse_text;
 use std::collections::BTreeMap;
 
 type Settings = BTreeMap<String, String>;
 
-/// Returns the statement that enables a table's feed, if the source has one. Adds the refused settings to `losses`.
-pub(super) fn statement(keyspace: &str, table: &Row, losses: &mut Vec<String>) -> Option<String> {
+/// Returns the statement that enables a table's feed, if the source has one, and the format level that its settings need,
+/// if any. Adds the refused settings to `losses`.
+pub(super) fn statement(
+    keyspace: &str,
+    table: &Row,
+    losses: &mut Vec<String>,
+) -> Option<(String, Option<Level>)> {
     // Cassandra has only the flag, and ScyllaDB only the extension.
     let mut settings = match table.map("extensions").get("cdc") {
         Some(blob) => decode_extension(blob).unwrap_or_else(|| {
@@ -25,21 +30,26 @@ pub(super) fn statement(keyspace: &str, table: &Row, losses: &mut Vec<String>) -
         return None;
     }
     let mut accepted = Settings::from([("enabled".to_owned(), "true".to_owned())]);
+    let mut has_images = false;
     for (name, value) in settings {
         accepted.insert(name.clone(), value);
         let option = BTreeMap::from([("cdc".to_owned(), Property::Map(accepted.clone()))]);
-        if let Err(refused) = TableOptions::default().with(&option) {
-            losses.push(format!(
-                "the cdc setting {name} is left at its default: {refused}"
-            ));
-            accepted.remove(&name);
+        match TableOptions::default().with(&option) {
+            Ok(options) => has_images = options.cdc_images.is_enabled(),
+            Err(refused) => {
+                losses.push(format!(
+                    "the cdc setting {name} is left at its default: {refused}"
+                ));
+                accepted.remove(&name);
+            }
         }
     }
-    Some(format!(
+    let cql = format!(
         "ALTER TABLE {} WITH cdc = {}",
         ddl::qualified(keyspace, table.text("table_name")),
         ddl::map_literal(&accepted)
-    ))
+    );
+    Some((cql, has_images.then_some(Level::FEED_IMAGES)))
 }
 
 /// Decodes a map of strings from a blob literal. The count and the lengths are little-endian 32-bit numbers.

@@ -5,8 +5,8 @@ use quorate_query::{Plan, prepare};
 use quorate_types::{Endpoint, HostId, Token};
 use uuid::Uuid;
 
-/// The lowest format level that has everything an import can create, except login rules. An import into a backup
-/// repository writes its catalog at this level, and a cluster below it cannot restore that backup.
+/// The lowest format level that has everything an import can create, except login rules and images. An import into a
+/// backup repository writes its catalog at this level, and a cluster below it cannot restore that backup.
 const IMPORT_LEVEL: Level = Level(5);
 
 /// Returns metadata without nodes or schema.

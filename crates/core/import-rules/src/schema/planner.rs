@@ -381,7 +381,10 @@ impl<'a> Planner<'a> {
             .table(self.keyspace, name)
             .is_ok_and(|table| table.options.cdc.is_some());
         let mut losses = Vec::new();
-        if !exists && let Some(cql) = feeds::statement(self.keyspace, row, &mut losses) {
+        if !exists && let Some((cql, level)) = feeds::statement(self.keyspace, row, &mut losses) {
+            if let Some(level) = level {
+                self.plan.metadata.level = self.plan.metadata.level.max(level);
+            }
             match model::execute(&mut self.plan.metadata, &cql, Uuid::nil()) {
                 Ok(_) => self.plan.feed_steps.push(Step {
                     object: format!("the change feed of {table}"),
