@@ -128,7 +128,7 @@ fn row_that_is_too_large_for_an_image_stays_writable() -> anyhow::Result<()> {
         let create =
             format!("CREATE TABLE shop.files (k int PRIMARY KEY, body text, n int) WITH {IMAGES}");
         let client = shop(cluster, 1, &[&create]).await?;
-        let body = "x".repeat(2 << 20);
+        let body = "x".repeat(3 << 19);
         let insert = client.cql("INSERT INTO shop.files (k, body) VALUES (1, ?)");
         insert.bind((body.as_str(),)).execute().await?;
         let statements = [
