@@ -5,7 +5,7 @@ mod columns;
 pub mod log_table;
 mod retention;
 
-pub use columns::with_chosen_columns;
+pub use columns::ChosenColumns;
 pub use retention::{EarlierTtl, Retention};
 
 use crate::{Keyspaces, Level, Metadata, TableSchema, Topology};

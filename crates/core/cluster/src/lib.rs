@@ -78,9 +78,7 @@ pub use describe::{
 pub use dropped_columns::DroppedColumns;
 pub use entry_description::{describe_entry, event_kind};
 pub use error::Refused;
-pub use feed::{
-    EarlierTtl, Feed, FeedChange, FeedMetadata, Retention, log_table, with_chosen_columns,
-};
+pub use feed::{ChosenColumns, EarlierTtl, Feed, FeedChange, FeedMetadata, Retention, log_table};
 pub use history::{Ancestry, History, HistoryMark, PeerClaim, PeerHistories, RESTART_HOLD};
 pub use index::{IndexDefinition, IndexSchema, IndexTarget};
 pub use legacy::{LegacyEntry, is_legacy_cluster};

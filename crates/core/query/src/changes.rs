@@ -183,7 +183,7 @@ impl<'t> ChangeDecoder<'t> {
         }
     }
 
-    /// Returns a decoder for [some columns](quorate_cluster::with_chosen_columns) of the same table.
+    /// Returns a decoder for [some columns](quorate_cluster::ChosenColumns) of the same table.
     #[must_use]
     pub fn choosing(self, chosen: &'t TableSchema) -> Self {
         let mut decoder = Self::with_masks(chosen, self.hides_values);

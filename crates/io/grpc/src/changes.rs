@@ -9,7 +9,7 @@ use crate::proto::changes_request::Start as ProtoStart;
 use crate::values::ValueFormat;
 use crate::{convert, errors, login, proto, refusals};
 use encoder::PageEncoder;
-use quorate_cluster::{Column, Metadata, TableSchema, with_chosen_columns};
+use quorate_cluster::{ChosenColumns, Column, Metadata, TableSchema};
 use quorate_feed::{FeedError, Start, check_name};
 use quorate_query::ColumnSpec;
 use quorate_request::{ChangePage, Frontend, Subscription, decode_cursor, encode_cursor};
@@ -66,7 +66,7 @@ async fn send_pages<F: Frontend>(
         (false, true) => ValueFormat::Typed,
         (false, false) => ValueFormat::Wire,
     };
-    let columns = std::mem::take(&mut request.columns);
+    let columns = ChosenColumns(std::mem::take(&mut request.columns).into_iter().collect());
     let mut chosen: Option<Box<TableSchema>> = None;
     let mut subscription = subscription_of(&frontend.metadata(), request)?;
     caller.complete(&mut subscription.options, &subscription.held);
@@ -82,8 +82,9 @@ async fn send_pages<F: Frontend>(
             .is_some_and(|(table, had_masked_key)| {
                 Arc::ptr_eq(&table, &page.table) && had_masked_key == has_masked_key
             });
-        if !is_schema_known && !columns.is_empty() {
-            let table = with_chosen_columns(&page.table, &columns)
+        if !is_schema_known && !columns.0.is_empty() {
+            let table = columns
+                .apply(&page.table)
                 .map_err(|refused| RequestError::Invalid(refused.to_string()))?;
             chosen = Some(Box::new(table));
         }

@@ -2,7 +2,7 @@
 
 use crate::change_decoding::{mutation, values_text};
 use crate::support::TestDb;
-use quorate_cluster::{TableSchema, with_chosen_columns};
+use quorate_cluster::{ChosenColumns, TableSchema};
 use quorate_data::Mutation;
 use quorate_data::change::{Change, ChangeId, Images};
 use quorate_data::field::{Field, Trailing};
@@ -200,7 +200,9 @@ fn expiry_counts_the_columns_that_were_not_chosen() {
         let change = apply(&mut db, statement);
         let after = |change: &PartitionChange| change.rows[0].after.clone().unwrap();
         assert_eq!(after(&decode(&db, &change)).expiry, of_all, "{statement}");
-        let chosen = with_chosen_columns(table(&db), &["v".to_owned()]).unwrap();
+        let chosen = ChosenColumns(["v".to_owned()].into())
+            .apply(table(&db))
+            .unwrap();
         let decoder = ChangeDecoder::with_masks(table(&db), false).choosing(&chosen);
         let image = after(&decoder.decode(&raw_event(&db, &change)).unwrap());
         assert_eq!(image.expiry, of_v, "{statement}");
@@ -212,7 +214,7 @@ fn expiry_counts_the_columns_that_were_not_chosen() {
 fn chosen_column_must_exist_or_have_been_dropped() {
     let mut db = database();
     db.run("ALTER TABLE t DROP w").unwrap();
-    let choose = |name: &str| with_chosen_columns(table(&db), &[name.to_owned()]);
+    let choose = |name: &str| ChosenColumns([name.to_owned()].into()).apply(table(&db));
     assert_eq!(choose("w").unwrap().columns().len(), 2);
     let error = choose("V").unwrap_err().to_string();
     assert!(error.contains("Undefined column name V"), "{error}");
