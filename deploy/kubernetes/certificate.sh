@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Creates the files for the secret quorate-tls in FOLDER/secret. The certificate is valid for one year.
 #
-#   certificate.sh FOLDER [NAMESPACE]
+#   certificate.sh FOLDER [NAMESPACE [NAME]]
+#
+# NAME is that of the StatefulSet, by default quorate.
 #
 # The first run also creates a CA, whose key is FOLDER/authority.key. Later runs use that CA to renew the certificate
-# for the same namespace.
+# for the same namespace and name.
 set -euo pipefail
 if [[ ${1:--} == -* ]]; then
-    echo "usage: certificate.sh FOLDER [NAMESPACE]" >&2
+    echo "usage: certificate.sh FOLDER [NAMESPACE [NAME]]" >&2
     exit 2
 fi
 folder=$1
@@ -25,7 +27,9 @@ if [[ ! -e authority.key || $(openssl x509 -in secret/tls.crt -noout -subject 2>
         fi
     done
 fi
-namespace=${2:-$(cat namespace 2>/dev/null || echo quorate)}
+read -r namespace name < <(cat namespace 2>/dev/null || echo quorate) || true
+namespace=${2:-$namespace}
+name=${3:-${name:-quorate}}
 
 new=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
 if [[ ! -e authority.key ]]; then
@@ -35,5 +39,5 @@ fi
 "${new[@]}" -days 365 -subj "/CN=Quorate node" -keyout secret/tls.key -out secret/tls.crt \
     -CA secret/ca.crt -CAkey authority.key \
     -addext basicConstraints=critical,CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth \
-    -addext "subjectAltName=DNS:*.quorate.$namespace.svc,DNS:quorate-client.$namespace.svc,DNS:quorate-client"
-echo "$namespace" >namespace
+    -addext "subjectAltName=DNS:*.$name.$namespace.svc,DNS:$name-client.$namespace.svc,DNS:$name-client"
+echo "$namespace $name" >namespace

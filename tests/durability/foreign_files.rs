@@ -240,6 +240,12 @@ fn the_certificate_script_renews_only_its_own_certificate() -> anyhow::Result<()
         expect_unchanged(directory.path(), &[name])?;
         fs::remove_file(directory.path().join(name))?;
     }
+    let mut first_run = Command::new(script.get_program());
+    first_run.arg(directory.path()).args(["prod", "shop"]);
+    expect_output(&mut first_run, true, "")?;
     expect_output(&mut script, true, "")?;
-    expect_output(&mut script, true, "")
+    let mut show = Command::new("openssl");
+    show.args(["x509", "-noout", "-ext", "subjectAltName", "-in"])
+        .arg(directory.path().join("secret/tls.crt"));
+    expect_output(&mut show, true, "*.shop.prod.svc, DNS:shop-client.prod.svc")
 }
