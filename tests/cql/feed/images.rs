@@ -124,11 +124,14 @@ fn concurrent_transactions_have_exact_images_on_a_replica_that_missed_writes() -
 
 #[test]
 fn row_that_is_too_large_for_an_image_stays_writable() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1), async |cluster| {
+    let setup = Setup::nodes(1)
+        .set("commit_log_segment_bytes=16777216")
+        .set("commit_log_bytes_max=134217728");
+    with_cluster(setup, async |cluster| {
         let create =
             format!("CREATE TABLE shop.files (k int PRIMARY KEY, body text, n int) WITH {IMAGES}");
         let client = shop(cluster, 1, &[&create]).await?;
-        let body = "x".repeat(3 << 19);
+        let body = "x".repeat(2 << 20);
         let insert = client.cql("INSERT INTO shop.files (k, body) VALUES (1, ?)");
         insert.bind((body.as_str(),)).execute().await?;
         let statements = [
