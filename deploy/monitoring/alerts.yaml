@@ -232,8 +232,17 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "A consumer of the change feed of {{ $labels.keyspace }}.{{ $labels.table }} is behind by more than three quarters of the ttl, so its cursor may soon expire."
+          summary: "A feed consumer of {{ $labels.keyspace }}.{{ $labels.table }} is behind by over three quarters of the ttl, so its cursor may soon expire."
           description: "Speed the consumer up. `quorate admin doctor` names the node to which it is connected."
+          runbook_url: "docs/runbooks/stalled-feed.md"
+      - alert: QuorateFeedChangesSkipped
+        expr: "sum by (job, namespace, cluster, keyspace, table) (increase(quorate_feed_expired_reads_total[10m])) > 0"
+        for: 0m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A log table's reader skipped expired changes of {{ $labels.keyspace }}.{{ $labels.table }}."
+          description: "Rebuild the reader's output, unless it began with the oldest change."
           runbook_url: "docs/runbooks/stalled-feed.md"
       - alert: QuorateFeedNamedConsumerBehind
         expr: "max by (job, namespace, cluster, keyspace, table, consumer) (quorate_feed_named_consumer_stopped > 0 or quorate_feed_named_consumer_lag_ratio > 0.75)"

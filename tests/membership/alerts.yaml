@@ -360,6 +360,15 @@ tests:
       - expr: count by (table) (ALERTS{alertname="QuorateFeedBacklog",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{table="bad"}', value: 1}]
+  - name: FeedChangesSkipped
+    interval: 5m
+    input_series:
+      - {series: 'quorate_feed_expired_reads_total{table="bad"}', values: 0x5 1}
+      - {series: 'quorate_feed_expired_reads_total{table="good"}', values: 7x6}
+    promql_expr_test:
+      - expr: count by (table) (ALERTS{alertname="QuorateFeedChangesSkipped",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{table="bad"}', value: 1}]
   - name: FeedNamedConsumerBehind
     interval: 30m
     input_series:

@@ -21,12 +21,16 @@ const MINUTE: Duration = Duration::from_mins(1);
 const DASHBOARD: &str = include_str!("../../deploy/monitoring/dashboard.json");
 
 /// Metrics that this test cannot change, each with the reason.
-const STATIC_METRICS: [(&str, &str); 16] = [
+const STATIC_METRICS: [(&str, &str); 17] = [
     ("quorate_audit_records_total", "see diagnostics/audit.rs"),
     ("quorate_guardrails_total", "see diagnostics/guardrails.rs"),
     ("quorate_condition", "see the tests of durability"),
     ("quorate_tables_with_losses", "see durability/forks.rs"),
     ("quorate_level", "see upgrade.rs"),
+    (
+        "quorate_feed_expired_reads_total",
+        "see cql/log_tables/windows.rs",
+    ),
     ("quorate_disk_writes_refused", "see the tests of limits"),
     (
         "quorate_write_stall_seconds_total",

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 use tokio::process::Child;
 use tokio::time::timeout;
@@ -289,5 +290,24 @@ fn consumer_that_was_stopped_for_twice_the_ttl_resumes() -> anyhow::Result<()> {
                 .eq(0..20)
         );
         Ok(())
+    })
+}
+
+#[test]
+fn blocked_output_of_an_unnamed_consumer_shows_as_lag() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let client = shop(cluster, 1, &[NOTES]).await?;
+        // Nothing reads the pipe. The note fills it, but not the buffers of the connection.
+        let mut command = quorate(cluster, "changes shop.notes --from oldest")?;
+        let _consumer = command.stdout(Stdio::piped()).spawn()?;
+        add_note(&client, 1, 0, &"x".repeat(200_000)).await?;
+        let metric = r#"quorate_feed_consumer_lag_seconds{keyspace="shop",table="notes"}"#;
+        until("the lag is reported", WITHIN, async || {
+            add_note(&client, 2, 0, "later").await?;
+            let lag = cluster.metric(1, metric).await?;
+            ensure!(lag >= 8.0, "the lag is {lag} s");
+            Ok(())
+        })
+        .await
     })
 }

@@ -246,10 +246,13 @@ fn expired_window_returns_the_remaining_rows_with_a_warning() -> anyhow::Result<
             "time",
         );
         check("", 1, false).await?;
+        let metric = r#"quorate_feed_expired_reads_total{keyspace="ks",table="t"}"#;
+        ensure!(cluster.metric(1, metric).await? < 1.0);
         until("the change expires", Duration::from_mins(3), async || {
             check("", 0, true).await
         })
         .await?;
+        ensure!(cluster.metric(1, metric).await? >= 1.0);
         execute(&node, "INSERT INTO ks.t (k) VALUES (2)").await?;
         published(&node, 1).await?;
         for order in ["", r#"ORDER BY "cdc$time" DESC"#] {

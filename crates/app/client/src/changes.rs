@@ -20,6 +20,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use proto::changes_request::Start;
 use reader::Reader;
+use std::convert::Infallible;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -199,6 +200,16 @@ impl Changes {
         Ok(ChangeStream(
             stream::iter(first.map(Ok)).chain(rest).fuse().boxed(),
         ))
+    }
+
+    /// Makes the cluster report the lag of this [position](Self::resume) until the future is dropped. It never completes.
+    ///
+    /// A node counts a page as consumed when it has sent it. A consumer that keeps its own cursor can therefore poll this
+    /// while its output is blocked, so that `doctor` warns before the cursor expires. It counts as a further consumer.
+    pub async fn report_pause(mut self) -> Infallible {
+        self.request.paused = true;
+        self.request.stop_at_end = false;
+        Box::pin(Reader::new(self).stay_connected()).await
     }
 
     fn to_request(&self) -> proto::ChangesRequest {

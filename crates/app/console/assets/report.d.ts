@@ -350,6 +350,7 @@ export interface Feed extends InTable {
   error: string | null;
   published: number;
   delivered: number;
+  expired_reads: number;
   consumers: number;
   consumer_lag_secs: number;
   consumer_ttl_secs: number;

@@ -7,6 +7,7 @@ mod cursor_file;
 mod delivery;
 mod lines;
 mod member;
+mod pause;
 mod resolved;
 mod sink;
 
@@ -16,6 +17,7 @@ pub use delivery::{KafkaConnector, KafkaOptions};
 use anyhow::Context;
 use cursor_file::CursorFile;
 use delivery::Pipeline;
+use pause::reporting_pause;
 use quorate_cli::terminal::note;
 use quorate_client::{Access, ChangeError, ChangeStart, Changes, Client};
 use quorate_sink::Address;
@@ -220,10 +222,17 @@ async fn connect(
 }
 
 async fn copy(changes: Changes, pages: &mpsc::Sender<Delivery>) -> Result<(), ChangeError> {
-    let mut feed = changes.open().await?;
-    while let Ok(permit) = pages.reserve().await
+    let mut feed = changes.clone().open().await?;
+    // The output has two pages at most: one that it is writing, and one in the channel. The first cursor precedes both.
+    let mut cursors: [String; 3] = Default::default();
+    while let Ok(permit) = reporting_pause(&changes, &cursors[0], pages.reserve()).await
         && let Some(page) = feed.try_next().await?
     {
+        if cursors[0].is_empty() {
+            cursors.fill(page.cursor.clone());
+        }
+        cursors.rotate_left(1);
+        cursors[2].clone_from(&page.cursor);
         permit.send(Delivery {
             page,
             written: None,

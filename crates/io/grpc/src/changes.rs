@@ -68,6 +68,7 @@ async fn send_pages<F: Frontend>(
     };
     let columns = ChosenColumns(std::mem::take(&mut request.columns).into_iter().collect());
     let mut chosen: Option<Box<TableSchema>> = None;
+    let is_paused = request.paused;
     let mut subscription = subscription_of(&frontend.metadata(), request)?;
     caller.complete(&mut subscription.options, &subscription.held);
     let mut sent_schema: Option<(Arc<TableSchema>, bool)> = None;
@@ -111,6 +112,9 @@ async fn send_pages<F: Frontend>(
         .await?;
         if is_last {
             break;
+        }
+        if is_paused {
+            std::future::pending::<()>().await;
         }
     }
     Ok(())

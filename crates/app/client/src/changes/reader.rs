@@ -7,6 +7,7 @@ use crate::routing::RoutingHint;
 use crate::watch::{Candidate, candidates};
 use crate::{Client, ClientError, proto};
 use proto::quorate_client::QuorateClient;
+use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep, timeout};
@@ -87,6 +88,21 @@ impl Reader {
             backoff = BACKOFF_MAX.min(2 * backoff);
         }
         Ok(None)
+    }
+
+    /// Keeps a paused call open on some node. The consumer's own call reports any errors.
+    pub(super) async fn stay_connected(mut self) -> Infallible {
+        loop {
+            if self.receive().await.is_ok()
+                && let Some(mut call) = self.call.take()
+            {
+                // Only an older release sends more pages.
+                while let Ok(Some(_)) = call.responses.message().await {
+                    sleep(BACKOFF_MAX).await;
+                }
+            }
+            sleep(self.options.heartbeat_timeout / 4).await;
+        }
     }
 
     /// Reads one response. A failure closes the call.

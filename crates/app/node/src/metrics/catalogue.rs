@@ -197,6 +197,7 @@ catalogue! {
         FEED_BLOCKED: Gauge "quorate_feed_streams_blocked" ["keyspace", "table"] "Streams that cannot publish with the replicas that this node sees as up.";
         FEED_PUBLISHED: Counter "quorate_feed_changes_published_total" ["keyspace", "table"] "Changes that this node appended to a feed's log.";
         FEED_DELIVERED: Counter "quorate_feed_changes_delivered_total" ["keyspace", "table"] "Changes that this node sent to gRPC consumers.";
+        FEED_EXPIRED_READS: Counter "quorate_feed_expired_reads_total" ["keyspace", "table"] "Reads of a log table that skipped expired changes.";
         FEED_CONSUMERS: Gauge "quorate_feed_consumers" ["keyspace", "table"] "Consumers that are connected to this node over gRPC.";
         FEED_CONSUMER_LAG: Gauge "quorate_feed_consumer_lag_seconds" ["keyspace", "table"] "Approximate age of the position of this node's slowest gRPC consumer, or 0 if it has none. A few seconds are normal for an idle feed.";
         FEED_CONSUMER_LAG_SHARE: Gauge "quorate_feed_consumer_lag_ratio" ["keyspace", "table"] "Lag of this node's slowest gRPC consumer, divided by the shortest ttl of the changes that it has yet to read. Its cursor expires at about 1.";
@@ -460,8 +461,17 @@ pub const ALERTS: &[Alert] = &[
         when: "max by (job, namespace, cluster, keyspace, table) (quorate_feed_consumer_lag_ratio) > 0.75",
         lasting: "1m",
         pages: false,
-        meaning: "A consumer of the change feed of {{ $labels.keyspace }}.{{ $labels.table }} is behind by more than three quarters of the ttl, so its cursor may soon expire.",
+        meaning: "A feed consumer of {{ $labels.keyspace }}.{{ $labels.table }} is behind by over three quarters of the ttl, so its cursor may soon expire.",
         cure: "Speed the consumer up. `quorate admin doctor` names the node to which it is connected.",
+        runbook: "stalled-feed",
+    },
+    Alert {
+        name: "FeedChangesSkipped",
+        when: "sum by (job, namespace, cluster, keyspace, table) (increase(quorate_feed_expired_reads_total[10m])) > 0",
+        lasting: "0m",
+        pages: false,
+        meaning: "A log table's reader skipped expired changes of {{ $labels.keyspace }}.{{ $labels.table }}.",
+        cure: "Rebuild the reader's output, unless it began with the oldest change.",
         runbook: "stalled-feed",
     },
     Alert {

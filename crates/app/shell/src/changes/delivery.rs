@@ -11,6 +11,7 @@ pub(super) use destinations::{destination_of, run_kafka_program};
 use super::args::ChangesArgs;
 use super::cursor_file::CursorFile;
 use super::member::leave;
+use super::pause::reporting_pause;
 use super::resolved::ResolvedTimes;
 use metrics::{Counter, Metrics};
 use quorate_cli::terminal::note;
@@ -92,9 +93,9 @@ impl<'a> Pipeline<'a> {
             if let Some(cursor) = self.open().await? {
                 changes = changes.resume(cursor);
             }
-            anyhow::Ok(changes.open().await?)
+            anyhow::Ok((changes.clone().open().await?, changes))
         };
-        let mut feed = tokio::select! {
+        let (mut feed, changes) = tokio::select! {
             feed = Box::pin(opening) => feed?,
             _ = stops.changed() => return Ok(()),
         };
@@ -108,7 +109,13 @@ impl<'a> Pipeline<'a> {
                 return Ok(());
             };
             let has_moved = page.cursor != self.cursor;
-            self.deliver(&page, None).await?;
+            // The first page has no events, so its cursor is also the position before it.
+            let position = if self.cursor.is_empty() {
+                page.cursor.clone()
+            } else {
+                self.cursor.clone()
+            };
+            reporting_pause(&changes, &position, self.deliver(&page, None)).await?;
             if has_moved && let Some(file) = &mut file {
                 file.save(&page.cursor)?;
             }

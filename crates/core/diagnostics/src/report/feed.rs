@@ -35,6 +35,8 @@ pub struct FeedReport {
     pub published: u64,
     /// The changes sent to gRPC consumers since the nodes started.
     pub delivered: u64,
+    /// The reads of the log table that have skipped expired changes since the nodes started.
+    pub expired_reads: u64,
     /// The number of connected gRPC consumers.
     pub consumers: u64,
     /// The approximate age of the slowest consumer's position.
@@ -95,6 +97,7 @@ impl FeedReport {
         }
         self.published += other.published;
         self.delivered += other.delivered;
+        self.expired_reads += other.expired_reads;
         if self.consumers == 0 || other.consumer_lag_secs > self.consumer_lag_secs {
             self.consumer_lag_secs = other.consumer_lag_secs;
             self.consumer_ttl_secs = other.consumer_ttl_secs;

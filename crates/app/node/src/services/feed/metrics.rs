@@ -31,6 +31,9 @@ pub(super) fn write(feeds: &[FeedReport], samples: &mut Samples) {
     put(&catalogue::FEED_DELIVERED, sum, |feed| {
         feed.delivered as f64
     });
+    put(&catalogue::FEED_EXPIRED_READS, sum, |feed| {
+        feed.expired_reads as f64
+    });
     put(&catalogue::FEED_CONSUMERS, sum, |feed| {
         feed.consumers as f64
     });

@@ -27,6 +27,8 @@ pub(super) struct Activity {
     pub(super) published: u64,
     /// The changes that it has sent to consumers.
     pub(super) delivered: u64,
+    /// The reads of the log table that have skipped expired changes.
+    pub(super) expired_reads: u64,
     /// The `delivered_micros` of its subscriptions.
     pub(super) consumers: Vec<Weak<AtomicU64>>,
     /// The named consumers, if it is their custodian.
@@ -150,6 +152,7 @@ impl<W: World> FeedStatus<W> {
             },
             published: activity.published,
             delivered: activity.delivered,
+            expired_reads: activity.expired_reads,
             consumers: positions.len() as u64,
             consumer_lag_secs: slowest
                 .map_or(0, |time| now_micros.saturating_sub(time) / 1_000_000),

@@ -89,6 +89,8 @@ impl<'a, W: World> WindowReader<'a, W> {
 
     /// Warns that a read has skipped expired changes, the last of which had this feed time.
     fn warn_of_expiry(&self, time: u64) {
+        let status = &self.log.service.status;
+        status.note(self.log.base.id, |activity| activity.expired_reads += 1);
         lock(&self.warnings).insert(format!(
             "The result may be incomplete: changes after the start of this time range have expired, because the change feed of {} kept them for {} seconds",
             self.log.base.full_name(),
