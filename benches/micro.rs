@@ -268,10 +268,7 @@ fn statements(bench: &mut Bench) -> anyhow::Result<()> {
         charge: quorate_data::read::Charge::default(),
         chosen: None,
         partitions: vec![PartitionData {
-            key: mutations
-                .first()
-                .map(|first| first.key.clone())
-                .unwrap_or_default(),
+            key: mutations.first().map_or_default(|first| first.key.clone()),
             entries: mutations
                 .into_iter()
                 .flat_map(|mutation| mutation.entries)

@@ -7,7 +7,7 @@
 ARG PROGRAM=compiled
 ARG BASE=scratch
 
-FROM rust:1.95-bookworm AS compiler
+FROM rust:1.100-bookworm AS compiler
 # The text that `quorate --version` shows as the commit.
 ARG QUORATE_COMMIT=unknown
 # 1 enables profile-guided optimization, which makes the build take more than twice as long.

@@ -22,8 +22,8 @@ readonly example_releases=(
     "9e61f6ed crates/app/client/README.md docs/reference/compatibility.md"
     "077455ae crates/app/client/README.md docs/reference/compatibility.md"
 )
-# Must support the rustdoc JSON format of the toolchain: 57 for Rust 1.95.
-readonly semver_checks_version=0.51.0
+# Must support the rustdoc JSON format of the toolchain: 61 for Rust 1.100.
+readonly semver_checks_version=0.52.0
 # Lints that compatible additions to the .proto files trigger in the generated code.
 readonly proto_additions='constructible_struct_adds_field|enum_variant_added|trait_method_added|trait_associated_type_added|derive_trait_impl_removed|copy_impl_added'
 

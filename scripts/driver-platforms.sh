@@ -3,8 +3,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 eval "$(scripts/env.sh)"
-toolchain=$(scripts/toolchain.sh desktop)
-export RUSTC=$toolchain/bin/rustc RUSTFLAGS=-Dwarnings CARGO_TARGET_DIR=$CARGO_TARGET_DIR/desktop
+scripts/setup.sh desktop
+export RUSTFLAGS=-Dwarnings CARGO_TARGET_DIR=$CARGO_TARGET_DIR/desktop
 
 # ring's build script would need each system's C compiler and headers. Cargo skips a script whose output is configured.
 ring=$(sed -n '/^name = "ring"$/{n;s/^version = "\(.*\)"$/\1/p}' Cargo.lock)

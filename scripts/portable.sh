@@ -27,8 +27,6 @@ export RUSTFLAGS="${RUSTFLAGS:-} -Clinker=$linker"
 export STATIC_LINKER=$system_linker
 
 if [[ $1 == arm64 ]]; then
-    # Without rustup's standard library for Arm, setup.sh installs Debian's, which only Debian's compiler can read.
-    [[ -d $(rustc --print target-libdir --target "$CARGO_BUILD_TARGET") ]] || export RUSTC=/usr/bin/rustc
     # The prebuilt library of development builds is for x86-64.
     export QUORATE_ROCKSDB=source
     # jemalloc refuses to start if the kernel's pages are larger than its own. RHEL 8 has pages of 64 KiB.

@@ -11,6 +11,7 @@
 #   image        make image
 #   kafka        make kafka
 #   arm64        make arm64
+#   desktop      the check of the Rust driver for macOS and Windows
 #   dist         make dist
 #   kubernetes   make kubernetes
 #   containers   the tests of the Dockerfile and the Compose file
@@ -103,14 +104,14 @@ rustup_add() { # kind, names...
     fi
 }
 
-has_rust_target() { # compiler, target
-    [[ -d $("$1" --print target-libdir --target "$2" 2>/dev/null) ]]
+has_rust_target() { # target
+    [[ -d $(rustc --print target-libdir --target "$1" 2>/dev/null) ]]
 }
 
 check() { # job
     case $1 in
         build)
-            command -v cargo >/dev/null || die "cargo not found: install Rust 1.95 or newer with rustup"
+            command -v cargo >/dev/null || die "cargo not found: install Rust 1.100 or newer with rustup"
             need_program c++ g++ "compiles RocksDB"
             need_program make make "builds jemalloc"
             "$here/../crates/io/storage/rocksdb/build.sh" --has-libclang || need libclang-dev "reads RocksDB's C header"
@@ -152,11 +153,12 @@ check() { # job
             need_program aarch64-linux-gnu-gcc gcc-aarch64-linux-gnu "links the static binary for Arm"
             [[ -e /usr/aarch64-linux-gnu/lib/libc.a ]] || need libc6-dev-arm64-cross "is a part of that binary"
             target=aarch64-unknown-linux-gnu
-            if ! has_rust_target rustc $target && ! has_rust_target /usr/bin/rustc $target &&
-                ! rustup target add $target 2>/dev/null; then
-                need rustc-web "compiles Rust for Arm, because rustup could not add $target"
-                need libstd-rust-web-dev:arm64 "has its standard library; needs dpkg --add-architecture arm64"
-            fi
+            has_rust_target $target || rustup_add target $target
+            ;;
+        desktop)
+            for target in aarch64-apple-darwin x86_64-pc-windows-msvc; do
+                has_rust_target $target || rustup_add target $target
+            done
             ;;
         dist)
             check image
@@ -224,7 +226,7 @@ check() { # job
             pkg-config --exists openssl 2>/dev/null || need libssl-dev "compiles ScyllaDB's driver"
             ;;
         wasm)
-            [[ -d $(rustc --print target-libdir --target wasm32-unknown-unknown) ]] || rustup_add target wasm32-unknown-unknown
+            has_rust_target wasm32-unknown-unknown || rustup_add target wasm32-unknown-unknown
             need_program clang clang "compiles the C example"
             need_program wasm-ld lld "links the C example"
             ;;
@@ -265,7 +267,6 @@ install_packages() {
         die "please install ${why%, }: sudo apt-get install -y ${packages[*]}"
     fi
     echo "setup: installing ${packages[*]}" >&2
-    [[ ${packages[*]} != *:arm64* ]] || "${as_root[@]}" dpkg --add-architecture arm64
     "${as_root[@]}" apt-get update -qq
     "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
         apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null

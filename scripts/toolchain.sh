@@ -3,10 +3,9 @@
 #
 #   scripts/toolchain.sh amd64     GCC, with the headers and libraries of glibc 2.28
 #   scripts/toolchain.sh arm64     the same as a cross compiler
-#   scripts/toolchain.sh desktop   Rust, with its standard libraries for macOS and Windows
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-name=${1:?usage: scripts/toolchain.sh amd64|arm64|desktop}
+name=${1:?usage: scripts/toolchain.sh amd64|arm64}
 cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}/toolchains
 
 die() {
@@ -15,7 +14,7 @@ die() {
 }
 
 packages=$(awk -v name="$name" '$1 == name { print $2, $3 }' "$here/toolchains.txt")
-[[ -n $packages ]] || die "there is no toolchain '$name'; choose amd64, arm64 or desktop"
+[[ -n $packages ]] || die "there is no toolchain '$name'; choose amd64 or arm64"
 [[ $(uname -m) == x86_64 ]] || die "the toolchain $name runs only on x86-64 machines"
 # A new directory for other packages makes cargo compile everything again.
 directory=$cache/$name-$(sha256sum <<<"$packages" | cut -c 1-12)

@@ -85,6 +85,5 @@ async fn published(node: &Direct, changes: usize) -> anyhow::Result<Vec<Row>> {
 /// Returns a column as a CQL literal, or an empty string if it is null. A text gets no quotes.
 fn literal(row: &Row, column: &str) -> String {
     row.get(column)
-        .map(|value| value.to_string().replace('"', ""))
-        .unwrap_or_default()
+        .map_or_default(|value| value.to_string().replace('"', ""))
 }

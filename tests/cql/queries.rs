@@ -114,11 +114,8 @@ impl Query {
     }
 
     pub(crate) fn cql(&self) -> String {
-        let limited = |limit: &Option<usize>| {
-            limit
-                .map(|limit| format!(" LIMIT {limit}"))
-                .unwrap_or_default()
-        };
+        let limited =
+            |limit: &Option<usize>| limit.map_or_default(|limit| format!(" LIMIT {limit}"));
         match self {
             Self::Partition {
                 partition,
@@ -148,9 +145,8 @@ impl Query {
                 per_partition,
                 limit,
             } => {
-                let per_partition = per_partition
-                    .map(|limit| format!(" PER PARTITION LIMIT {limit}"))
-                    .unwrap_or_default();
+                let per_partition =
+                    per_partition.map_or_default(|limit| format!(" PER PARTITION LIMIT {limit}"));
                 format!(
                     "SELECT {COLUMNS} FROM shop.model{per_partition}{}",
                     limited(limit)

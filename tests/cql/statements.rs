@@ -412,6 +412,6 @@ impl Statements {
 }
 
 fn using(timestamp: i64, ttl: Option<i64>) -> String {
-    let ttl = ttl.map(|ttl| format!(" AND TTL {ttl}")).unwrap_or_default();
+    let ttl = ttl.map_or_default(|ttl| format!(" AND TTL {ttl}"));
     format!(" USING TIMESTAMP {timestamp}{ttl}")
 }

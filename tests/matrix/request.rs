@@ -182,11 +182,7 @@ pub(crate) async fn send_bound(
         consistency: level.into(),
         serial_consistency: serial_level(level).into(),
         timestamp: Some(attempt.timestamp),
-        operation: attempt
-            .key
-            .map(|key| key.to_vec())
-            .unwrap_or_default()
-            .into(),
+        operation: attempt.key.map_or_default(|key| key.to_vec()).into(),
         operation_first: attempt.mark == Some(Mark::First),
         operation_repeated: attempt.mark == Some(Mark::Repeated),
         receipt: true,
@@ -283,10 +279,7 @@ async fn send_grpc(
         _ => (Vec::new(), Bytes::new()),
     };
     Ok(Reply {
-        receipt: response
-            .receipt
-            .map(Receipt::from_proto)
-            .unwrap_or_default(),
+        receipt: response.receipt.map_or_default(Receipt::from_proto),
         warnings: response.warnings,
         rows,
         paging_state,

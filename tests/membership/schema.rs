@@ -18,7 +18,7 @@ async fn tables(cluster: &Cluster, number: u8) -> anyhow::Result<Vec<Table>> {
         .keyspaces
         .into_iter()
         .find(|keyspace| keyspace.name == "shop");
-    Ok(shop.map(|shop| shop.tables).unwrap_or_default())
+    Ok(shop.map_or_default(|shop| shop.tables))
 }
 
 /// Creates a table with a column named after `creator`, which identifies the winner.

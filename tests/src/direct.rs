@@ -40,7 +40,7 @@ pub struct Refusal {
     /// The gRPC status message.
     pub message: String,
     /// The error from the status details, if the node sent one.
-    pub detail: Option<proto::Error>,
+    pub detail: Option<Box<proto::Error>>,
 }
 
 impl Refusal {
@@ -77,7 +77,7 @@ impl From<tonic::Status> for Refusal {
         Self {
             status: status.code(),
             message: status.message().to_owned(),
-            detail,
+            detail: detail.map(Box::new),
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 /// Tries wrong passwords in an endless loop.
 async fn guess(host: String, name: String, first: u32) {
-    for guess in first.. {
+    for guess in first..=u32::MAX {
         let _ = Native::log_in(&host, &name, &format!("guess {guess}")).await;
     }
 }

@@ -226,7 +226,7 @@ impl Run<'_> {
         } else {
             "main".to_owned()
         };
-        let time = at.map(|at| format!(" --at {at}")).unwrap_or_default();
+        let time = at.map_or_default(|at| format!(" --at {at}"));
         match self
             .run_restore(&format!(
                 "restore {name} {selection} --as {}{time}",

@@ -90,7 +90,7 @@ async fn errors(cluster: &Cluster, options: proto::Options) -> anyhow::Result<Ve
             receipt.outcome == "failed" && receipt.guarantees.is_empty(),
             "{error:?}"
         );
-        errors.push(error);
+        errors.push(*error);
     }
     Ok(errors)
 }

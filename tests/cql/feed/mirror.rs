@@ -1,7 +1,5 @@
 //! A copy of a table that follows the manual's rules for the output of `quorate changes --rows`.
 
-#![expect(clippy::indexing_slicing, reason = "a missing JSON field is null")]
-
 use super::{lines_of, quorate};
 use anyhow::{Context, ensure};
 use quorate_tests::Cluster;

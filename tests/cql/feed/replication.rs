@@ -1,7 +1,5 @@
 //! Mirrors stay equal to their table while nodes and consumers fail and the ring changes.
 
-#![expect(clippy::indexing_slicing, reason = "a missing JSON field is null")]
-
 use super::mirror::{Mirror, check_once, items};
 use super::{Consumer, WITHIN, printed, quorate, run, shop};
 use anyhow::{Context, ensure};

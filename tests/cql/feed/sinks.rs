@@ -1,7 +1,5 @@
 //! The records and the policies of `quorate changes --to`, with a webhook. `tests/kafka` has the tests with a broker.
 
-#![expect(clippy::indexing_slicing, reason = "a missing JSON field is null")]
-
 use super::{NOTES, WITHIN, add_note, printed, quorate, run, shop};
 use anyhow::{Context, ensure};
 use quorate_tests::{Cluster, Post, Setup, Webhook, fails_with, http, until, with_cluster};

@@ -196,8 +196,7 @@ impl Table {
             .plan
             .data
             .ballast
-            .map(|ballast| ballast(name, key))
-            .unwrap_or_default()
+            .map_or_default(|ballast| ballast(name, key))
         {
             execute(site, &write).await?;
         }

@@ -150,7 +150,7 @@ async fn execute(
 
 async fn examine(client: &mut Client, output: Output) -> anyhow::Result<ExitCode> {
     let reply = client.report(Query::new("doctor")).await?;
-    show(&reply, output, doctor::findings)?;
+    let shown = show(&reply, output, doctor::findings)?;
     // A node of release 0.4.0 has no finding for a peer that does not reply.
     if !reply.value.findings.is_empty() || !reply.value.missing.is_empty() {
         return Ok(ExitCode::from(FAULTY));
@@ -159,7 +159,7 @@ async fn examine(client: &mut Client, output: Output) -> anyhow::Result<ExitCode
     if output == Output::Text && io::stderr().is_terminal() {
         terminal::note("No faults found");
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(shown)
 }
 
 async fn change_setting(

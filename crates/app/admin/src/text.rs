@@ -563,7 +563,7 @@ fn hints(targets: &[HintTarget], now_millis: u64) -> String {
             target.hints.to_string(),
             target.files.to_string(),
             Size(target.bytes).to_string(),
-            age.map(|age| age.to_string()).unwrap_or_default(),
+            age.map_or_default(|age| age.to_string()),
         ]
     });
     table(head, rows)

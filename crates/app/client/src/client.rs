@@ -509,9 +509,7 @@ impl Client {
             timestamp: options.timestamp.or_else(own_clock),
             receipt: options.receipt || overrides.receipt,
             timeout_micros: u64::try_from(self.timeout(options).as_micros()).unwrap_or(0),
-            operation: operation
-                .map(|(id, _)| Bytes::copy_from_slice(id.as_bytes()))
-                .unwrap_or_default(),
+            operation: operation.map_or_default(|(id, _)| Bytes::copy_from_slice(id.as_bytes())),
             operation_repeated: operation
                 .is_some_and(|(_, was_sent)| was_sent && !overrides.is_rebound),
             operation_first: operation
@@ -526,8 +524,7 @@ impl Client {
             traceparent: overrides
                 .traceparent
                 .as_deref()
-                .map(str::to_owned)
-                .unwrap_or_default(),
+                .map_or_default(str::to_owned),
         }
     }
 

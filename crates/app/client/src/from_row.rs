@@ -142,7 +142,7 @@ pub(crate) fn check_empty_result<T: FromRow>(columns: &[ColumnSpec]) -> Result<(
 pub(crate) fn positions(
     fields: &[&str],
     columns: &[ColumnSpec],
-) -> Result<SmallVec<[usize; 16]>, ClientError> {
+) -> Result<SmallVec<usize, 16>, ClientError> {
     fields
         .iter()
         .map(|name| {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 use proto::execute_response::Result as ResultKind;
 use quorate_types::RequestError;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::sync::{Arc, OnceLock};
 
 /// The columns of a statement's first page. After a schema change, each page has its columns parsed until the
@@ -116,7 +116,8 @@ impl Page {
             return self.check_empty(columns, out);
         }
         let positions = positions(T::FIELDS, columns)?;
-        let mut cells: SmallVec<[Option<&[u8]>; 16]> = smallvec![None; columns.len()];
+        let mut cells: SmallVec<Option<&[u8]>, 16> =
+            std::iter::repeat_n(None, columns.len()).collect();
         out.reserve(row_count);
         for _ in 0..row_count {
             rest = split_row(rest, &mut cells).ok_or_else(malformed)?;

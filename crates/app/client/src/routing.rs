@@ -121,7 +121,7 @@ fn order(
     let replicas = hint.partition.map_or(&[][..], |(keyspace, token)| {
         view.replica_indexes(keyspace, token)
     });
-    let mut ranked: SmallVec<[(Rank, usize); 8]> = SmallVec::with_capacity(view.nodes.len());
+    let mut ranked: SmallVec<(Rank, usize), 8> = SmallVec::with_capacity(view.nodes.len());
     for (index, node) in view.nodes.iter().enumerate() {
         let is_remote = hint
             .datacenter

@@ -92,7 +92,7 @@ impl Checkpoint {
         clusters: &Clusters,
     ) -> anyhow::Result<BTreeMap<String, TableState>> {
         let state = read(path, clusters)?;
-        Ok(state.map(|state| state.tables).unwrap_or_default())
+        Ok(state.map_or_default(|state| state.tables))
     }
 
     /// Returns the time of the first run, in microseconds since 1970.

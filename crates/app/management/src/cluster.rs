@@ -34,8 +34,7 @@ impl<W: World> AdminApi<W> {
                 .node
                 .readiness()
                 .err()
-                .map(|reason| reason.to_string())
-                .unwrap_or_default(),
+                .map_or_default(|reason| reason.to_string()),
             level: metadata.level.0.into(),
             build_level: Level::NEWEST.0.into(),
             stop_obstacle: Some(stop_obstacle),
@@ -66,8 +65,7 @@ impl<W: World> AdminApi<W> {
         let is_available = |host: HostId| available.contains(&host);
         let has_failed = |host: HostId| !healthy.contains(&host) && !stopped.contains(&host);
         let me = self.node.identity().host_id;
-        let text =
-            |loss: Option<MajorityLoss>| loss.map(|loss| loss.to_string()).unwrap_or_default();
+        let text = |loss: Option<MajorityLoss>| loss.map_or_default(|loss| loss.to_string());
         (
             text(
                 metadata
@@ -232,9 +230,7 @@ impl<W: World> AdminApi<W> {
             let node = metadata.nodes.get(&target.backlog.target);
             proto::list_pending_hints_response::Target {
                 host_id: id_bytes(target.backlog.target),
-                address: node
-                    .map(|node| node.internode.to_string())
-                    .unwrap_or_default(),
+                address: node.map_or_default(|node| node.internode.to_string()),
                 up: target.up,
                 files: target.backlog.files,
                 hints: target.backlog.hints,

@@ -49,7 +49,7 @@ impl<W: World> AdminApi<W> {
             proto::movement_response::QueuedChange {
                 subject: change.subject(&metadata),
                 option: change.option().to_owned(),
-                obstacle: obstacle.map(|error| error.to_string()).unwrap_or_default(),
+                obstacle: obstacle.map_or_default(|error| error.to_string()),
             }
         });
         let handovers = metadata

@@ -368,10 +368,7 @@ impl<W: World> LocalReplica<W> {
     ) {
         let replica = self.clone();
         let outcomes = outcomes_in(&mutation, &self.context.identity().datacenter);
-        let results = marker
-            .as_ref()
-            .map(|marker| marker.results())
-            .unwrap_or_default();
+        let results = marker.as_ref().map_or_default(|marker| marker.results());
         let on_applied = move |applied: Result<(), EngineError>| {
             if applied.is_ok() {
                 replica.acceptor.note_results(&replica, &results);

@@ -68,7 +68,10 @@ mod tests {
     #[test]
     fn every_command_has_a_man_page() {
         let directory = tempfile::tempdir().unwrap();
-        write_man_pages(directory.path()).unwrap();
+        assert_eq!(
+            write_man_pages(directory.path()).unwrap(),
+            ExitCode::SUCCESS
+        );
         for (page, text) in [
             ("quorate.1", "wide\\-column"),
             ("quorate-serve.1", "\\-\\-config"),

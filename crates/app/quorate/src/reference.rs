@@ -79,7 +79,7 @@ fn settings_page() -> String {
 
 /// Returns a help text with the final period that clap removes.
 fn sentence(text: Option<&clap::builder::StyledStr>) -> String {
-    let text = text.map(ToString::to_string).unwrap_or_default();
+    let text = text.map_or_default(ToString::to_string);
     format!("{}.", text.trim_end().trim_end_matches('.'))
 }
 

@@ -98,16 +98,16 @@ async fn run(args: ChangesArgs, kafka: Option<KafkaConnector>) -> anyhow::Result
         _ = terminate.recv() => 143,
     };
     stop_tx.send_replace(true);
-    tokio::time::timeout(STOP_TIMEOUT, copying)
+    let code = tokio::time::timeout(STOP_TIMEOUT, copying)
         .await
         .ok()
         .context("stopped while the output was blocked; the last page is incomplete, and its cursor was not saved")??;
     // A script must not take an interrupted export for a complete one.
-    Ok(ExitCode::from(if args.stop_at_end {
-        signal_code
+    Ok(if args.stop_at_end {
+        ExitCode::from(signal_code)
     } else {
-        0
-    }))
+        code
+    })
 }
 
 /// Reports a position that is lost, and returns its exit code. Other errors are returned.

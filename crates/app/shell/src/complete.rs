@@ -139,8 +139,7 @@ impl<'l> Cursor<'l> {
     fn last(&self) -> String {
         self.before
             .last()
-            .map(|word| word.to_ascii_uppercase())
-            .unwrap_or_default()
+            .map_or_default(|word| word.to_ascii_uppercase())
     }
 
     fn has(&self, word: &str) -> bool {

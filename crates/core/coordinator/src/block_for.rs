@@ -312,10 +312,10 @@ impl Scope {
 #[derive(Debug, Clone)]
 pub struct Tally {
     block_for: BlockFor,
-    counted: SmallVec<[HostId; 5]>,
+    counted: SmallVec<HostId, 5>,
     received: u32,
     /// Counts per datacenter, for `Scope::Each`.
-    by_datacenter: SmallVec<[(Arc<str>, u32); 3]>,
+    by_datacenter: SmallVec<(Arc<str>, u32), 3>,
     joint: Option<Box<JointTally>>,
 }
 

@@ -61,4 +61,4 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// A subset of a replica set. The replicas are shared with that set.
-pub type Replicas = SmallVec<[Arc<Replica>; 3]>;
+pub type Replicas = SmallVec<Arc<Replica>, 3>;

@@ -49,7 +49,7 @@ use std::time::Duration;
 use widening::Widening;
 
 /// The ids of some replicas.
-pub type Hosts = SmallVec<[HostId; 4]>;
+pub type Hosts = SmallVec<HostId, 4>;
 
 /// An event for the read state machine.
 #[derive(Debug, Clone)]

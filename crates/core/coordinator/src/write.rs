@@ -199,7 +199,7 @@ impl Contact {
 pub struct Write {
     block_for: BlockFor,
     write_type: WriteType,
-    contacts: SmallVec<[Contact; 3]>,
+    contacts: SmallVec<Contact, 3>,
     /// An empty list, in which the answer is returned.
     spare_effects: Vec<Effect>,
     tally: Tally,

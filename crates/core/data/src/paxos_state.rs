@@ -396,9 +396,9 @@ impl Proposal {
 /// Returns the proposals in a mutation's Paxos state: at most one for each Paxos instance.
 pub fn proposals_in(mutation: &Mutation) -> impl Iterator<Item = Accepted> + use<> {
     let cells = match mutation.entries.last() {
-        Some(state) if mutation.has_paxos_state() => Row::decode_shared(&state.fragment)
-            .map(|row| row.cells)
-            .unwrap_or_default(),
+        Some(state) if mutation.has_paxos_state() => {
+            Row::decode_shared(&state.fragment).map_or_default(|row| row.cells)
+        }
         _ => Vec::new(),
     };
     cells.into_iter().filter_map(|cell| match &cell.state {

@@ -41,7 +41,7 @@ impl RateLimiter {
             }
         };
         counter
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, update)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, update)
             .is_ok()
     }
 }

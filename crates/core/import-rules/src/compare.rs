@@ -78,7 +78,7 @@ pub fn compare(
         return None;
     }
     let [mut sources, mut targets] = [source, target].map(|row| {
-        let cells = row.map(|row| row.cells.as_slice()).unwrap_or_default();
+        let cells = row.map_or_default(|row| row.cells.as_slice());
         cells
             .chunk_by(|a, b| a.column == b.column && layout.is_list(a))
             .peekable()
@@ -86,8 +86,7 @@ pub fn compare(
     let mut mismatches = Vec::new();
     let rescaled_key = source
         .zip(target)
-        .map(|(source, target)| rescaled_key(layout, source, target))
-        .unwrap_or_default();
+        .map_or_default(|(source, target)| rescaled_key(layout, source, target));
     let mut key_carrier: Option<Mismatch> = None;
     loop {
         let order = match (sources.peek(), targets.peek()) {

@@ -96,7 +96,7 @@ fn summary(row: &LoadRow) -> String {
     let item = |name: &str, timestamp: i64, expiry: Option<u32>| {
         format!(
             "{name}@{timestamp}{}",
-            expiry.map(|at| format!("..{at}")).unwrap_or_default()
+            expiry.map_or_default(|at| format!("..{at}"))
         )
     };
     let cells = row.cells.iter().map(|cell| {

@@ -400,8 +400,7 @@ impl LagTracker {
         let gaps = self
             .tables
             .get(&table)
-            .map(|table| table.gaps.union())
-            .unwrap_or_default();
+            .map_or_default(|table| table.gaps.union());
         ring.iter()
             .filter(|range| gaps.overlaps(**range))
             .map(|range| gaps.within(*range).collect())

@@ -21,7 +21,7 @@ pub struct Sample {
     pub weight: f64,
     /// The time from the start of the request to each replica's reply, or [`NEVER`]. A write lists all replicas. A
     /// read lists those that it contacted, in that order.
-    pub replies: SmallVec<[(HostId, u32); 3]>,
+    pub replies: SmallVec<(HostId, u32), 3>,
 }
 
 impl Sample {

@@ -78,7 +78,7 @@ impl RangeWatermarks {
         let is_waiting = self.pending != RepairWatermark::default()
             && self.pending.received_at <= now
             && !self.pending.is_older_than(delay_secs, now);
-        let waiting = Some(self.pending).filter(|_| is_waiting);
+        let waiting = is_waiting.then_some(self.pending);
         // Raising `gc_grace_seconds` can produce an earlier cutoff, but a purge cannot be undone.
         let merged = RepairWatermark {
             purge_before_secs: watermark.purge_before_secs.max(effective.purge_before_secs),
@@ -249,7 +249,7 @@ impl RepairWatermarks {
                 .is_some()
             {}
             let before = rest.peek().filter(|piece| piece.range.start() <= *start);
-            let before = before.map(|piece| piece.watermarks).unwrap_or_default();
+            let before = before.map_or_default(|piece| piece.watermarks);
             let watermarks = if range.intersection(part).is_some() {
                 change(&before)
             } else {
@@ -300,8 +300,8 @@ impl RepairWatermarks {
             let length = usize::try_from(u64::from_be_bytes(*count)).ok()?;
             let length = length.checked_mul(PIECE_BYTES)?;
             let (pieces, rest) = rest.split_at_checked(length)?;
-            let pieces = pieces.chunks_exact(PIECE_BYTES).map(Piece::decode);
-            let pieces: Option<Arc<[Piece]>> = pieces.collect();
+            let (pieces, _) = pieces.as_chunks();
+            let pieces: Option<Arc<[Piece]>> = pieces.iter().map(Piece::decode).collect();
             let table = TableId(uuid::Uuid::from_bytes(*table));
             watermarks.tables.insert(table, pieces?);
             bytes = rest;
@@ -311,7 +311,7 @@ impl RepairWatermarks {
 }
 
 impl Piece {
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    fn decode(bytes: &[u8; PIECE_BYTES]) -> Option<Self> {
         let (start, rest) = bytes.split_first_chunk()?;
         let (end, rest) = rest.split_first_chunk()?;
         let range = TokenRange::new(

@@ -211,7 +211,7 @@ pub(crate) fn text(text: &str) -> WireValue {
 }
 
 pub(crate) fn text_or_null(value: Option<&String>) -> WireValue {
-    value.map(|value| text(value)).unwrap_or_default()
+    value.map_or_default(|value| text(value))
 }
 
 pub(crate) fn blob(bytes: &[u8]) -> WireValue {
@@ -246,7 +246,7 @@ pub(crate) fn millis(micros: u64) -> WireValue {
 }
 
 pub(crate) fn or_null<T>(value: Option<T>, encode: impl FnOnce(T) -> WireValue) -> WireValue {
-    value.map(encode).unwrap_or_default()
+    value.map_or_default(encode)
 }
 
 pub(crate) fn boolean(truth: bool) -> WireValue {

@@ -394,8 +394,7 @@ impl<E: Clone> Coordinator<E> {
         let reads = self
             .members
             .last()
-            .map(|primary| primary.reads.clone())
-            .unwrap_or_default();
+            .map_or_default(|primary| primary.reads.clone());
         let step = match &self.commit {
             Some(commit) => Step::Commit(Commit {
                 attempt,

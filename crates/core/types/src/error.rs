@@ -309,9 +309,7 @@ const fn extra_replicas_hint(level: ConsistencyLevel, required: u32) -> &'static
 }
 
 fn in_datacenter(datacenter: Option<&String>) -> String {
-    datacenter
-        .map(|name| format!(" in DC {name}"))
-        .unwrap_or_default()
+    datacenter.map_or_default(|name| format!(" in DC {name}"))
 }
 
 fn conditional_timeout(

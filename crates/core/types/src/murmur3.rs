@@ -10,8 +10,8 @@ const C2: u64 = 0x4cf5_ad43_2745_937f;
 /// The first 64 bits of the hash of `key`, seed 0.
 pub fn murmur3_h1(key: &[u8]) -> i64 {
     let (mut h1, mut h2) = (0u64, 0u64);
-    let mut blocks = key.chunks_exact(16);
-    for block in &mut blocks {
+    let (blocks, tail) = key.as_chunks::<16>();
+    for block in blocks {
         let (low, high) = block.split_at(8);
         h1 ^= mix_k1(little_endian(low));
         h1 = h1
@@ -26,7 +26,6 @@ pub fn murmur3_h1(key: &[u8]) -> i64 {
             .wrapping_mul(5)
             .wrapping_add(0x3849_5ab5);
     }
-    let tail = blocks.remainder();
     let (low, high) = tail.split_at(tail.len().min(8));
     if !high.is_empty() {
         h2 ^= mix_k2(sign_extended(high));

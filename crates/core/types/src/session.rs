@@ -96,7 +96,7 @@ pub struct Stamp {
 }
 
 /// The runs of the replicas that hold the data of an entry.
-pub type Holders = SmallVec<[Tag; 4]>;
+pub type Holders = SmallVec<Tag, 4>;
 
 /// The location of data that a session wrote or read. Entries sort by partition, after those for whole tables.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -161,8 +161,7 @@ fn entries_of(reply: &DataReply) -> &[Entry] {
     reply
         .partitions
         .first()
-        .map(|partition| partition.entries.as_slice())
-        .unwrap_or_default()
+        .map_or_default(|partition| partition.entries.as_slice())
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ impl<const PER_SECOND: u64> RateLimit<PER_SECOND> {
     pub fn admit(&self, now: Monotonic) -> bool {
         let first = now.0 / 1_000_000 * PER_SECOND;
         let take = |next: u64| (next < first + PER_SECOND).then_some(next.max(first) + 1);
-        self.next.fetch_update(Relaxed, Relaxed, take).is_ok()
+        self.next.try_update(Relaxed, Relaxed, take).is_ok()
     }
 }
 

@@ -311,8 +311,8 @@ impl Cluster {
                     receipts: self.0.receipts.clone(),
                     has_periodic_sync: plan.periodic_sync,
                 },
-                &metadata.as_ref().map(engine_tables).unwrap_or_default(),
-                metadata.as_ref().map(engine_snapshots).unwrap_or_default(),
+                &metadata.as_ref().map_or_default(engine_tables),
+                metadata.as_ref().map_or_default(engine_snapshots),
             );
             let world = SimWorld::new(Incarnation {
                 executor: self.0.executor.clone(),

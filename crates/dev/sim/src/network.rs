@@ -248,8 +248,7 @@ impl Network {
         state
             .links
             .as_mut()
-            .map(|links| std::mem::take(&mut links.traffic))
-            .unwrap_or_default()
+            .map_or_default(|links| std::mem::take(&mut links.traffic))
     }
 
     /// Sets the delay and loss parameters of all links.

@@ -425,9 +425,7 @@ fn check_quiescent(cluster: &Cluster) -> Result<(), String> {
     let hosts: Vec<HostId> = members.iter().map(|index| cluster.host(*index)).collect();
     for index in cluster.indices() {
         let node = cluster.node(index);
-        let mut hints = node
-            .map(|node| node.engine().hint_summary())
-            .unwrap_or_default();
+        let mut hints = node.map_or_default(|node| node.engine().hint_summary());
         hints.retain(|backlog| hosts.contains(&backlog.target));
         if !hints.is_empty() {
             return Err(format!("node {index} keeps hints: {hints:?}"));
@@ -649,8 +647,7 @@ fn record_final_tables(cluster: &Cluster) {
         .map(|index| {
             cluster
                 .node(index)
-                .map(|node| known_tables(&node))
-                .unwrap_or_default()
+                .map_or_default(|node| known_tables(&node))
         })
         .collect();
     lock(cluster.history()).final_tables = tables;

@@ -194,7 +194,7 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("quorate-parquet", &["quorate-value"]),
-    ("quorate-sink", &[]),
+    ("quorate-sink", &["quorate-net"]),
     // app: services and programs; the node uses the engine only through a trait
     (
         "quorate-node",

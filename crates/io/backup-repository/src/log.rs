@@ -33,8 +33,7 @@ impl LogListing {
         self.corrupt
             .iter()
             .find(|name| is_replayed(name, started_secs))
-            .map(|name| format!(" ({} is corrupt or unreadable)", path(cluster, name)))
-            .unwrap_or_default()
+            .map_or_default(|name| format!(" ({} is corrupt or unreadable)", path(cluster, name)))
     }
 }
 

@@ -122,8 +122,7 @@ impl Session {
         let options = page
             .named_rows()
             .next()
-            .map(|row| row.text_map("replication"))
-            .unwrap_or_default();
+            .map_or_default(|row| row.text_map("replication"));
         // A keyspace can still name a datacenter that has been removed.
         let datacenters = options.keys().cloned().collect();
         let strategy = ReplicationStrategy::parse(keyspace, &options, &datacenters, None).ok();

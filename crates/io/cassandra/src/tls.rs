@@ -1,10 +1,9 @@
 //! The client side of TLS, with an optional client certificate.
 
 use crate::{Error, ErrorKind};
-use quorate_net::{Connection, TlsError, read_config_file};
+use quorate_net::{Connection, TlsError, crypto_provider, read_config_file};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -47,7 +46,7 @@ impl Tls {
                 reason: error.to_string(),
             })?;
         }
-        let provider = Arc::new(default_provider());
+        let provider = crypto_provider();
         let algorithms = provider.signature_verification_algorithms;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

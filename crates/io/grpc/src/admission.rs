@@ -277,10 +277,7 @@ where
             }
             let counted = move |frame: Frame<Bytes>| {
                 let _until_the_last = &health_call;
-                let unsent = reservations
-                    .as_ref()
-                    .map(UnsentResponses::take)
-                    .unwrap_or_default();
+                let unsent = reservations.as_ref().map_or_default(UnsentResponses::take);
                 if unsent.is_empty() {
                     return frame;
                 }

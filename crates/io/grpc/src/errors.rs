@@ -61,8 +61,7 @@ pub(crate) fn detail_with_receipt(failure: &Failure) -> proto::Error {
         message: failure.message(),
         outcome: failure
             .outcome
-            .map(|outcome| outcome.name().to_owned())
-            .unwrap_or_default(),
+            .map_or_default(|outcome| outcome.name().to_owned()),
         receipt: receipt.map(Box::new),
         ..with_causes(&failure.error, |address| failure.cause_of(address))
     })

@@ -17,8 +17,7 @@ pub(crate) fn to_proto(receipt: &Receipt) -> proto::Receipt {
         replicas: receipt.replicas.iter().map(replica).collect(),
         digests: receipt
             .digests
-            .map(|verdict| verdict.to_string())
-            .unwrap_or_default(),
+            .map_or_default(|verdict| verdict.to_string()),
         timestamp: receipt.timestamp.map_or(0, WriteTimestamp::micros),
         guarantee: receipt.guarantee(),
         steps: receipt

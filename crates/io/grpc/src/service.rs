@@ -340,6 +340,7 @@ fn reserve(
     Ok(caller.share.hold(request.encoded_len() + overhead)?)
 }
 
+#[expect(clippy::result_large_err, reason = "the response is larger still")]
 async fn execute<F: Frontend>(
     frontend: &F,
     request: proto::ExecuteRequest,
@@ -453,6 +454,7 @@ fn wants_receipt(request: &proto::ExecuteRequest) -> bool {
             .is_some_and(|options| options.receipt)
 }
 
+#[expect(clippy::result_large_err, reason = "the response is larger still")]
 async fn prepare<F: Frontend>(
     frontend: &F,
     request: proto::PrepareRequest,
@@ -472,6 +474,7 @@ async fn prepare<F: Frontend>(
     Ok((convert::prepared(&prepared), held))
 }
 
+#[expect(clippy::result_large_err, reason = "the response is larger still")]
 async fn batch<F: Frontend>(
     frontend: &F,
     request: proto::BatchRequest,
@@ -498,6 +501,7 @@ async fn batch<F: Frontend>(
     ))
 }
 
+#[expect(clippy::result_large_err, reason = "the response is larger still")]
 async fn load_rows<F: Frontend>(
     frontend: &F,
     request: proto::LoadRequest,

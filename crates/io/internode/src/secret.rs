@@ -88,7 +88,7 @@ pub(crate) struct Transcript<'a> {
 impl Transcript<'_> {
     fn mac_input(&self, side: Side) -> Vec<u8> {
         let id = |host: HostId| host.0.into_bytes();
-        let owner = self.introduction.host.map(id).unwrap_or_default();
+        let owner = self.introduction.host.map_or_default(id);
         let parts: [&[u8]; 5] = [
             &[side as u8],
             &self.client_nonce,

@@ -61,7 +61,7 @@ impl Answer {
         let receipt = failure.receipt.as_deref();
         let mut frame = ResponseFrame::new(stream, form.response(failure));
         frame.tracing_id = failure.tracing_id;
-        frame.custom_payload = receipt.map(receipt::payload).unwrap_or_default();
+        frame.custom_payload = receipt.map_or_default(receipt::payload);
         Self::Frame(Box::new(frame))
     }
 
@@ -258,6 +258,7 @@ impl<F: Frontend> RequestContext<'_, F> {
     }
 
     /// Executes the less frequent requests: PREPARE, BATCH and AUTH_RESPONSE.
+    #[expect(clippy::result_large_err, reason = "the response is larger still")]
     async fn execute_other(&self, stream: i16, request: Request) -> Result<Answer, Failure> {
         match request {
             Request::Prepare { text, keyspace } => {
@@ -419,7 +420,7 @@ impl<F: Frontend> RequestContext<'_, F> {
         }
         let columns = response.columns;
         let receipt = response.receipt.filter(|_| self.wants_receipt);
-        let mut custom_payload = receipt.as_deref().map(receipt::payload).unwrap_or_default();
+        let mut custom_payload = receipt.as_deref().map_or_default(receipt::payload);
         if let Some(token) = response.session_token {
             custom_payload.insert(SESSION_KEY.to_owned(), token);
         }

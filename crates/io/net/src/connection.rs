@@ -76,7 +76,7 @@ impl Connection {
             return Vec::new();
         };
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        chain.first().map(alternative_names).unwrap_or_default()
+        chain.first().map_or_default(alternative_names)
     }
 
     /// Returns the TLS version and the cipher suite, as RFC 8446 and Java name them (`TLSv1.3`,

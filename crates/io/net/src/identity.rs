@@ -13,13 +13,12 @@ use crate::revocation::RevocationLists;
 use crate::socket::part;
 use crate::{
     Certificate as PeerCertificate, Connection, EncryptedStream, HandshakeError, TlsError,
-    TlsPolicy, read_config_file,
+    TlsPolicy, crypto_provider, read_config_file,
 };
 use arc_swap::ArcSwap;
 use rustls::client::{
     VerifierBuilderError, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor,
 };
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -432,7 +431,7 @@ impl Loaded {
                 &self.roots,
                 intermediates,
                 UnixTime::now(),
-                default_provider().signature_verification_algorithms.all,
+                crypto_provider().signature_verification_algorithms.all,
             )
             .is_ok()
         })
@@ -443,7 +442,7 @@ impl Loaded {
         presented: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> bool {
-        let provider = Arc::new(default_provider());
+        let provider = crypto_provider();
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider);
         verifier.build().is_ok_and(|verifier| {
@@ -455,7 +454,7 @@ impl Loaded {
     fn client_config(&self, files: &TlsFiles) -> Result<ClientConfig, TlsError> {
         let unusable = |error| unusable(files, error);
         let (chain, key) = chain_and_key(files, &self.pem)?;
-        let provider = Arc::new(default_provider());
+        let provider = crypto_provider();
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(files.policy.version_min.and_newer())
             .map_err(unusable)?;
@@ -518,7 +517,7 @@ fn build_verifiers(
     revocations: &RevocationLists,
     options: &ServerOptions,
 ) -> Result<Verifiers, VerifierBuilderError> {
-    let provider = Arc::new(default_provider());
+    let provider = crypto_provider();
     let mut of_clients =
         WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(&provider))
             .with_crls(revocations.lists.clone());
@@ -548,7 +547,7 @@ fn server_config(
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let unusable = |error| unusable(files, error);
     let (chain, key) = chain_and_key(files, pem)?;
-    let provider = Arc::new(default_provider());
+    let provider = crypto_provider();
     let config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(files.policy.version_min.and_newer())
         .map_err(unusable)?;

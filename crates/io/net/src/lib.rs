@@ -25,6 +25,7 @@ mod in_turn;
 mod incoming;
 mod limiter;
 mod policy;
+mod provider;
 mod revocation;
 mod socket;
 mod when_woken;
@@ -49,5 +50,6 @@ pub use limiter::{
     WeakConnectionPermit,
 };
 pub use policy::{TlsPolicy, TlsVersion};
+pub use provider::crypto_provider;
 pub use socket::{SendProgress, part, send};
 pub use when_woken::when_woken;

@@ -3,9 +3,8 @@
 //! rustls checks certificates against the lists, but reports neither their issuers nor their dates. This module reads
 //! those two fields, and detects a file with which rustls would reject every certificate.
 
-use crate::TlsError;
 use crate::der::{BIT_STRING, INTEGER, SEQUENCE, take, take_time};
-use rustls::crypto::ring::default_provider;
+use crate::{TlsError, crypto_provider};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateRevocationListDer, TrustAnchor, UnixTime};
 use std::collections::BTreeSet;
@@ -105,7 +104,7 @@ fn is_signed_by(list: &[u8], root: &TrustAnchor<'_>) -> bool {
     ) else {
         return false;
     };
-    let algorithms = default_provider().signature_verification_algorithms.all;
+    let algorithms = crypto_provider().signature_verification_algorithms.all;
     algorithms
         .iter()
         .any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())

@@ -129,7 +129,7 @@ impl PageScan {
 }
 
 const fn bit_width(max_level: i16) -> usize {
-    (i16::BITS - max_level.leading_zeros()) as usize
+    max_level.cast_unsigned().bit_width() as usize
 }
 
 /// Takes the levels from the start of a version 1 page.

@@ -12,7 +12,6 @@ use rustls::{ClientConfig, RootCertStore};
 use std::error::Error;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 const BODY_START: &[u8] = br#"{"records":["#;
@@ -58,7 +57,7 @@ impl Webhook {
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = quorate_net::crypto_provider();
         let tls = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(refused)?

@@ -55,8 +55,8 @@ impl Salvaged {
     pub(crate) fn nothing() -> Self {
         Self {
             files: Vec::new(),
-            lost: vec![0..=u64::MAX],
-            to_repair: vec![0..=u64::MAX],
+            lost: Vec::from([0..=u64::MAX]),
+            to_repair: Vec::from([0..=u64::MAX]),
         }
     }
 

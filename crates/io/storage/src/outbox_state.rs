@@ -85,7 +85,7 @@ impl Outboxes {
     pub(crate) fn take_deletions(&self) -> bool {
         let visible = 1..=self.batches.load(Acquire);
         let take = |number: u64| visible.contains(&number).then_some(0);
-        self.deleted_in.fetch_update(Release, Acquire, take).is_ok()
+        self.deleted_in.try_update(Release, Acquire, take).is_ok()
     }
 
     /// Forgets all changes, because the table has been emptied.

@@ -510,10 +510,10 @@ pub(crate) fn durable_position(
 }
 
 /// Returns the value of [`POSITION_KEY`] for a table that is applied up to `end`.
-pub(crate) fn position_value(table: &Table, end: LogPosition) -> SmallVec<[u8; 64]> {
-    let mut value = SmallVec::from_slice(&stored_position_value(table, end));
+pub(crate) fn position_value(table: &Table, end: LogPosition) -> SmallVec<u8, 64> {
+    let mut value = SmallVec::from(&stored_position_value(table, end)[..]);
     if let Some(from) = table.outboxes.logged_from() {
-        value.extend_from_slice(&from.to_bytes());
+        value.extend(from.to_bytes());
     }
     value
 }

@@ -187,7 +187,7 @@ impl Table {
         }
         let rest = u64::from(replaced.is_err());
         let next = |contents| Some((contents | 1) + 1 + rest);
-        let _ = self.contents.fetch_update(AcqRel, Acquire, next);
+        let _ = self.contents.try_update(AcqRel, Acquire, next);
         // A read that misses a token because of this must see the new generation.
         if replaced.is_ok() {
             self.non_row_tokens.clear();

@@ -197,7 +197,12 @@ fn user_type_converts_by_field_name() {
 }
 
 /// Checks the types of a library. The arguments are the moment 1968-02-29 01:02:03.004 UTC and its parts.
-#[cfg(any(feature = "chrono", feature = "jiff", feature = "time"))]
+#[cfg(any(
+    feature = "chrono",
+    feature = "jiff",
+    feature = "jiff-1",
+    feature = "time"
+))]
 fn check_calendar<S, D, T>(timestamp: &S, date: &D, time: &T)
 where
     S: ToValue + FromValue + PartialEq + Debug,
@@ -226,8 +231,15 @@ fn chrono_types_convert() {
 
 #[cfg(feature = "jiff")]
 #[test]
+fn jiff_0_2_types_convert() {
+    let moment: jiff02::Zoned = "1968-02-29T01:02:03.004[UTC]".parse().unwrap();
+    check_calendar(&moment.timestamp(), &moment.date(), &moment.time());
+}
+
+#[cfg(feature = "jiff-1")]
+#[test]
 fn jiff_types_convert() {
-    let moment: jiff::Zoned = "1968-02-29T01:02:03.004[UTC]".parse().unwrap();
+    let moment: jiff::ZonedDateTime = "1968-02-29T01:02:03.004[UTC]".parse().unwrap();
     check_calendar(&moment.timestamp(), &moment.date(), &moment.time());
 }
 

@@ -84,13 +84,15 @@ fn entries<K: FromValue, V: FromValue, C: FromIterator<(K, V)>>(
     let (Some(parts), CqlType::Map(..)) = (parts, cql_type.unfrozen()) else {
         return type_error("a map", value, cql_type);
     };
-    let entries = parts.chunks_exact(2).filter_map(|entry| match entry {
-        [(key, key_type), (value, value_type)] => Some(
-            K::from_value(key, key_type)
-                .and_then(|key| Ok((key, V::from_value(value, value_type)?))),
-        ),
-        _ => None,
-    });
+    let (entries, _) = parts.as_chunks();
+    let entries = entries
+        .iter()
+        .map(|[(key, key_type), (value, value_type)]| {
+            Ok((
+                K::from_value(key, key_type)?,
+                V::from_value(value, value_type)?,
+            ))
+        });
     entries.collect()
 }
 

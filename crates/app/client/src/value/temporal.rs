@@ -142,34 +142,44 @@ const _: () = {
     );
 };
 
+/// Converts the types of one major version of jiff.
+#[cfg(any(feature = "jiff", feature = "jiff-1"))]
+macro_rules! jiff_types {
+    ($jiff:ident) => {
+        const _: () = {
+            use $jiff::civil::{Date, Time};
+            use $jiff::{SignedDuration, Timestamp};
+            const EPOCH: Date = Date::constant(1970, 1, 1);
+            temporal!(
+                Timestamp,
+                Timestamp,
+                |time| millis(time.as_nanosecond()),
+                |millis| Timestamp::from_millisecond(millis).ok()
+            );
+            temporal!(
+                Date,
+                Date,
+                |date| Some(date.duration_since(EPOCH).as_hours() / 24),
+                |days| EPOCH
+                    .checked_add(SignedDuration::from_hours(days * 24))
+                    .ok()
+            );
+            temporal!(
+                Time,
+                Time,
+                |time| time.duration_since(Time::MIN).as_nanos().try_into().ok(),
+                |nanos| Time::MIN
+                    .checked_add(SignedDuration::from_nanos(nanos))
+                    .ok()
+            );
+        };
+    };
+}
+
 #[cfg(feature = "jiff")]
-const _: () = {
-    use jiff::civil::{Date, Time};
-    use jiff::{SignedDuration, Timestamp};
-    const EPOCH: Date = Date::constant(1970, 1, 1);
-    temporal!(
-        Timestamp,
-        Timestamp,
-        |time| millis(time.as_nanosecond()),
-        |millis| Timestamp::from_millisecond(millis).ok()
-    );
-    temporal!(
-        Date,
-        Date,
-        |date| Some(date.duration_since(EPOCH).as_hours() / 24),
-        |days| EPOCH
-            .checked_add(SignedDuration::from_hours(days * 24))
-            .ok()
-    );
-    temporal!(
-        Time,
-        Time,
-        |time| time.duration_since(Time::MIN).as_nanos().try_into().ok(),
-        |nanos| Time::MIN
-            .checked_add(SignedDuration::from_nanos(nanos))
-            .ok()
-    );
-};
+jiff_types!(jiff02);
+#[cfg(feature = "jiff-1")]
+jiff_types!(jiff);
 
 /// A CQL `duration`. Its parts cannot be converted into one another, and must not have different signs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]

@@ -84,7 +84,7 @@ impl<W: World> Accounts<W> {
     ) -> EvaluationAccount<W> {
         EvaluationAccount {
             accounts: self.clone(),
-            held: share.map(Share::nothing).unwrap_or_default(),
+            held: share.map_or_default(Share::nothing),
             held_bytes_max: share.map_or(EVALUATION_BYTES_MAX, Share::evaluation_bytes_max),
             overflow: None,
             overflow_bytes_max: (write_bytes * OVERFLOW_PER_REQUEST_BYTE)

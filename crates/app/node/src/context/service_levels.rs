@@ -182,7 +182,7 @@ impl<W: World> ServiceLevelGate<W> {
         stage: Stage,
         now: Monotonic,
     ) {
-        let started: SmallVec<[_; 2]> =
+        let started: SmallVec<_, 2> =
             std::iter::from_fn(|| state.scheduler.start_next(stage, now)).collect();
         // Unlock first, because a slot that is not received is dropped here.
         drop(state);

@@ -42,7 +42,7 @@ pub(crate) fn running_task(id: String, kind: &str, table: Option<&TableSchema>) 
     Task {
         id,
         kind: kind.to_owned(),
-        subject: table.map(TableSchema::full_name).unwrap_or_default(),
+        subject: table.map_or_default(TableSchema::full_name),
         keyspace: table.map(|table| table.keyspace.clone()),
         table: table.map(|table| table.name.clone()),
         state: "running".to_owned(),

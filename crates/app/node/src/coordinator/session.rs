@@ -42,7 +42,7 @@ struct State {
     run: Tag,
     datacenter: Arc<str>,
     /// The unexpired entries of the client's token, with their ages at `started`.
-    earlier: SmallVec<[(Entry, Duration); 2]>,
+    earlier: SmallVec<(Entry, Duration), 2>,
     /// The partition entries of the client's token, plus the reads and writes that this request has planned.
     partitions: AtomicUsize,
     /// The token for the response.

@@ -574,7 +574,7 @@ impl<W: World> Writer<W> {
             },
             mutation: decided,
             plan: plan.or_else(|_| plan_at(Requirement::Delivery))?,
-            kind: WriteKind::Decided(votes.map(Arc::downgrade).unwrap_or_default()),
+            kind: WriteKind::Decided(votes.map_or_default(Arc::downgrade)),
             deletes_counters: false,
         };
         Ok((InFlightWrite::begin(self, request, planned), can_meet_level))

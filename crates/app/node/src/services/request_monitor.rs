@@ -203,7 +203,5 @@ pub(crate) fn first_table(statement: &CachedStatement) -> Option<&Arc<TableSchem
 
 /// Returns the keyspace and name of [`first_table`], or empty strings.
 pub(crate) fn table_names(statement: &CachedStatement) -> (String, String) {
-    first_table(statement)
-        .map(|table| (table.keyspace.clone(), table.name.clone()))
-        .unwrap_or_default()
+    first_table(statement).map_or_default(|table| (table.keyspace.clone(), table.name.clone()))
 }

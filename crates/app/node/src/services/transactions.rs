@@ -130,7 +130,7 @@ impl<W: World> TransactionService<W> {
             session: request.session,
             identity,
             read_bytes: AtomicUsize::new(0),
-            held: Mutex::new(request.share.map(Share::nothing).unwrap_or_default()),
+            held: Mutex::new(request.share.map_or_default(Share::nothing)),
             snapshot_bytes_max: request
                 .share
                 .map_or(RESULT_BYTES_MAX, Share::result_bytes_max),
@@ -625,8 +625,7 @@ impl<W: World> Run<'_, W> {
                 .serial
                 .metadata
                 .table_by_id(member.instance.table)
-                .map(|table| table.full_name())
-                .unwrap_or_default(),
+                .map_or_default(|table| table.full_name()),
             token: Token::of_key(&member.instance.key),
             role: match member.is_written {
                 _ if coordinator.is_lock_free() => PartitionRole::Snapshot,

@@ -515,6 +515,7 @@ impl<W: World> Executor<W> {
         clippy::manual_async_fn,
         reason = "an async fn would hold the request twice"
     )]
+    #[expect(clippy::result_large_err, reason = "the response is larger still")]
     pub(crate) fn execute_reported(
         &self,
         mut execute: Execute,
@@ -585,6 +586,7 @@ impl<W: World> Executor<W> {
         });
     }
 
+    #[expect(clippy::result_large_err, reason = "the response is larger still")]
     pub(crate) async fn batch_reported(&self, mut batch: Batch) -> Result<Response, Failure> {
         let mut summary = self.reporter.summarize(&batch.options, true);
         let mut answer = self.run_batch(&mut batch, &mut summary).await;
@@ -596,6 +598,7 @@ impl<W: World> Executor<W> {
         answer.map_err(|error| self.reporter.failed(&mut summary, options, subject, error))
     }
 
+    #[expect(clippy::result_large_err, reason = "the response is larger still")]
     pub(crate) async fn load_rows(&self, load: Load) -> Result<Loaded, Failure> {
         let mut summary = self.reporter.summarize(&load.options, false);
         let answer = self.run_load(&load, &mut summary).await;

@@ -129,9 +129,7 @@ impl Settings {
     /// Returns the reasons why other nodes would reject this node's certificate.
     pub(crate) fn own_certificate_problems(&self, internode: Option<&Identity>) -> Vec<String> {
         let name = Some(self.internode_tls_name.as_str()).filter(|name| !name.is_empty());
-        internode
-            .map(|own| own.node_certificate_problems(self.advertised(), name))
-            .unwrap_or_default()
+        internode.map_or_default(|own| own.node_certificate_problems(self.advertised(), name))
     }
 
     /// Logs the reasons why other nodes would reject this node's certificate.

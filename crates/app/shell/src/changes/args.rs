@@ -152,7 +152,10 @@ fn start(text: &str) -> Result<ChangeStart, &'static str> {
     match (text, text.parse::<jiff::Timestamp>()) {
         ("now", _) => Ok(ChangeStart::Now),
         ("oldest", _) => Ok(ChangeStart::Oldest),
-        (_, Ok(time)) => Ok(ChangeStart::Time(time.into())),
+        (_, Ok(time)) => time
+            .try_into()
+            .map(ChangeStart::Time)
+            .map_err(|_| "the time is out of range"),
         _ => Err("expected now, oldest, or a time with a UTC offset, such as 2026-05-04T13:30:00Z"),
     }
 }

@@ -50,7 +50,7 @@ impl Names {
             let columns = self.columns.iter().enumerate();
             let mut similar = columns.filter(|(_, column)| simplified(&column.name) == wanted);
             if let (Some((index, _)), None) = (similar.next(), similar.next()) {
-                found = Some(index).filter(|_| !wanted.is_empty());
+                found = (!wanted.is_empty()).then_some(index);
             }
         }
         match found.and_then(|index| Some((index, self.columns.get(index)?))) {
@@ -129,7 +129,7 @@ fn simplified(name: &str) -> String {
 }
 
 /// The delimiters that are detected, in order of preference.
-pub(super) const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+pub(super) const DELIMITERS: [u8; 4] = *b",;\t|";
 
 /// Formats the DELIMITER option as the user would type it.
 pub(super) fn delimiter_option(delimiter: u8) -> String {

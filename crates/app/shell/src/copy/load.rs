@@ -140,6 +140,10 @@ impl Loader {
         Ok(())
     }
 
+    #[expect(
+        clippy::result_large_err,
+        reason = "a failure is rare, and is moved only a few times"
+    )]
     async fn write_part(
         &self,
         row: &ImportRow,
@@ -165,6 +169,10 @@ impl Loader {
         Ok(())
     }
 
+    #[expect(
+        clippy::result_large_err,
+        reason = "a failure is rare, and is moved only a few times"
+    )]
     async fn try_write(&self, rows: &[ImportRow]) -> Result<(), Failure> {
         let is_idempotent = self.writes.get(false).statement.is_idempotent();
         let request = |options| self.request(rows, options);
@@ -172,6 +180,10 @@ impl Loader {
     }
 
     /// Sends a request for these rows, and retries it where that is safe.
+    #[expect(
+        clippy::result_large_err,
+        reason = "a failure is rare, and is moved only a few times"
+    )]
     async fn send<T, F: Future<Output = Result<T, quorate_client::Failure>>>(
         &self,
         rows: &[ImportRow],

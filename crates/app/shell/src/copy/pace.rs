@@ -162,6 +162,10 @@ impl Pacer {
 
     /// Sends a request, and repeats it after the errors that `can_retry` accepts. `request` is called after the wait,
     /// with its share of the window, which is at most `amount_max`. `seed` spreads the retries of different requests.
+    #[expect(
+        clippy::result_large_err,
+        reason = "a failure is rare, and is moved only a few times"
+    )]
     pub(super) async fn send<T, E: Into<AttemptError>, F: Future<Output = Result<T, E>>>(
         &self,
         amount_max: u32,

@@ -308,6 +308,10 @@ impl Export {
     }
 
     /// Reads a page, and retries after transient failures. Pages are smaller while the cluster is slow.
+    #[expect(
+        clippy::result_large_err,
+        reason = "a failure is rare, and is moved only a few times"
+    )]
     async fn page(
         &self,
         values: &Values,

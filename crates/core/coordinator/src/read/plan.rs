@@ -41,7 +41,7 @@ impl ReadPlan {
         let block_for = BlockFor::read(level, strategy, replicas, local_datacenter)?;
         let readable = |replica: &&Arc<Replica>| replicas.asks(replica.host_id, Access::Read);
         // A sort would compute each distance several times, and it may change between two calls.
-        let mut by_distance = SmallVec::<[(u64, &Arc<Replica>); 6]>::new();
+        let mut by_distance = SmallVec::<(u64, &Arc<Replica>), 6>::new();
         let mut down = Replicas::new();
         for replica in replicas.all().filter(readable) {
             if is_up(replica.host_id) {

@@ -34,7 +34,7 @@ pub struct Dependency {
 }
 
 /// The dependencies of one read.
-pub type Dependencies = SmallVec<[Dependency; 2]>;
+pub type Dependencies = SmallVec<Dependency, 2>;
 
 /// The evidence that a read is within its bound, from the cheapest to the most expensive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +59,7 @@ pub struct Requirement {
     /// The session's dependencies, or `None` outside a session.
     pub session: Option<Dependencies>,
     /// The status of each replica: an estimate until it replies. A missing status counts as unknown.
-    pub statuses: SmallVec<[(HostId, ReplicaStatus); 3]>,
+    pub statuses: SmallVec<(HostId, ReplicaStatus), 3>,
 }
 
 impl Requirement {

@@ -53,11 +53,7 @@ pub fn expected_after(text: &str) -> Vec<Expected> {
     if parser.statement().is_ok() {
         parser.note(0, || Expected::End);
     }
-    parser
-        .expected
-        .as_deref()
-        .map(RefCell::take)
-        .unwrap_or_default()
+    parser.expected.as_deref().map_or_default(RefCell::take)
 }
 
 impl Parser<'_> {

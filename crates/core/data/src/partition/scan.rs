@@ -73,7 +73,7 @@ pub(super) struct Scan<'c> {
     /// The bytes for which the rows count that the command's selection was applied to. They add to the buffer's size.
     selected_bytes: usize,
     /// The key of each finished partition, and its number of `spans`.
-    partitions: SmallVec<[(Bytes, usize); 1]>,
+    partitions: SmallVec<(Bytes, usize), 1>,
     spans: Vec<Span>,
     /// The number of live rows in the reply. With a filter, only matching rows count.
     live_rows: u32,
@@ -491,7 +491,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             .slices
             .iter()
             .map(|slice| slice.point_key(self.prefix));
-        let Some(points) = points.collect::<Option<SmallVec<[_; 1]>>>() else {
+        let Some(points) = points.collect::<Option<SmallVec<_, 1>>>() else {
             let mut cursor = pairs.cursor(self.prefix, Some(&after_partition(self.prefix)));
             match self.window.slices.first() {
                 Some(first) if pairs.holds_only_rows() && !scan.command.reversed => {

@@ -467,12 +467,12 @@ fn any_slices() -> impl Strategy<Value = Vec<Slice>> {
     let disjoint = vec(any_bound(), 0..5).prop_map(|mut bounds| {
         bounds.sort();
         bounds.dedup();
-        let pairs = bounds.chunks_exact(2);
-        let slice = |pair: &[Bound]| Slice {
-            start: pair[0].clone(),
-            end: pair[1].clone(),
+        let (pairs, _) = bounds.as_chunks();
+        let slice = |[start, end]: &[Bound; 2]| Slice {
+            start: start.clone(),
+            end: end.clone(),
         };
-        pairs.map(slice).collect()
+        pairs.iter().map(slice).collect()
     });
     let points = proptest::collection::btree_set(any_clustering(), 1..4);
     prop_oneof![

@@ -80,7 +80,7 @@ fn live_part(fragment: &Bytes, now: NowInSeconds) -> Result<Option<Row>, Corrupt
 pub struct ColumnValues<'a> {
     /// For each column, an index into `plain`. It is left over from another row unless that element names the column.
     indexes: [u8; PLAIN_COLUMNS],
-    plain: SmallVec<[(ColumnId, &'a [u8]); 16]>,
+    plain: SmallVec<(ColumnId, &'a [u8]), 16>,
     others: LiveCells<'a>,
 }
 
@@ -162,7 +162,7 @@ impl<'a> ColumnValues<'a> {
 pub struct LiveCells<'a> {
     fragment: Option<&'a Bytes>,
     has_liveness: bool,
-    cells: SmallVec<[CellRef<'a>; 16]>,
+    cells: SmallVec<CellRef<'a>, 16>,
 }
 
 impl<'a> LiveCells<'a> {

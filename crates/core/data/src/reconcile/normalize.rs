@@ -357,7 +357,7 @@ impl PurgeRules {
 
 /// Returns the lowest [`spelling::rank`] that a row keeps, or `None` if it has too few key spellings to drop any.
 fn lowest_kept_rank(mut items: Items<'_>) -> Result<Option<(i64, &[u8])>, CorruptFragment> {
-    let mut ranks = SmallVec::<[_; 4]>::new();
+    let mut ranks = SmallVec::<_, 4>::new();
     while let Some(item) = items.next()? {
         if let ItemRef::Cell(cell) = item {
             ranks.extend(spelling::rank(&cell));

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 fn fragment_at(rows: &[Entry], suffix: &Bytes) -> Bytes {
     let index = rows.binary_search_by(|row| row.suffix.cmp(suffix)).ok();
     let row = index.and_then(|index| rows.get(index));
-    row.map(|row| row.fragment.clone()).unwrap_or_default()
+    row.map_or_default(|row| row.fragment.clone())
 }
 
 impl ChangeDecoder<'_> {

@@ -79,9 +79,9 @@ pub(super) fn check_call(
             let mut elements = arguments
                 .iter()
                 .flatten()
-                .flat_map(|vector| vector.chunks_exact(size_of::<f32>()));
+                .flat_map(|vector| vector.as_chunks::<{ size_of::<f32>() }>().0);
             let fits = is_finite((Scalar::Float, result))
-                || elements.any(|element| !is_finite((Scalar::Float, element)));
+                || elements.any(|element| !is_finite((Scalar::Float, element.as_slice())));
             (Scalar::Float, fits)
         }
         // The other functions compute no numbers, cannot leave the range of their arguments, or fail by themselves.

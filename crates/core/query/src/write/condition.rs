@@ -375,7 +375,7 @@ impl Condition {
                     return Ok(None);
                 };
                 let parts = parts(&self.column_type, whole).map_err(of_value)?;
-                for entry in parts.chunks_exact(2) {
+                for entry in parts.as_chunks::<2>().0 {
                     if let [(_, Some(other)), (_, Some(value))] = entry {
                         scope.budget.work(key.len() + other.len())?;
                         if key_type.compare(other, &key) == Ordering::Equal {

@@ -111,6 +111,6 @@ impl ModifyPlan {
             });
         }
         let bound = plan.bind_values(markers, context, &Found::default(), ListOrder::default());
-        bound.map(|(mutations, _)| mutations).unwrap_or_default()
+        bound.map_or_default(|(mutations, _)| mutations)
     }
 }

@@ -207,7 +207,7 @@ fn encode(
     capacity: usize,
 ) -> Option<Vec<Mutation>> {
     let mut buffer = Vec::with_capacity(capacity);
-    let mut spans = SmallVec::<[Span<'_>; 1]>::with_capacity(statements.len());
+    let mut spans = SmallVec::<Span<'_>, 1>::with_capacity(statements.len());
     for (plan, values) in statements {
         let statement = Statement {
             plan,
@@ -371,8 +371,8 @@ impl<'a> Statement<'a> {
             out.extend_from_slice(&self.required(only)?);
         } else {
             let values = self.template.key.iter().map(|source| self.required(source));
-            let values: SmallVec<[_; 4]> = values.collect::<Option<_>>()?;
-            let components: SmallVec<[&[u8]; 4]> = values.iter().map(|value| &**value).collect();
+            let values: SmallVec<_, 4> = values.collect::<Option<_>>()?;
+            let components: SmallVec<&[u8], 4> = values.iter().map(|value| &**value).collect();
             out.extend_from_slice(&partition_key(&components).ok()?);
         }
         check_key(out.get(start..)?).ok()

@@ -583,7 +583,7 @@ fn reads_need_select_and_computing_with_masked_values_needs_unmask() {
             let statement = prepared(&db, &format!("{prefix}{}", expanded(text)));
             for (role, missing) in [("writer", writer), ("clerk", clerk), ("owner", "")] {
                 let error = statement.authorize(&db.metadata, role).err();
-                let error = error.map(|error| error.to_string()).unwrap_or_default();
+                let error = error.map_or_default(|error| error.to_string());
                 assert_eq!(
                     error.is_empty(),
                     missing.is_empty(),

@@ -43,7 +43,7 @@ pub(super) fn local(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
         ("rpc_address", inet(local.native.ip())),
         ("rpc_port", port(local.native.port())),
         ("schema_version", uuid(schema_version(metadata))),
-        ("tokens", node.map(tokens).unwrap_or_default()),
+        ("tokens", node.map_or_default(tokens)),
     ]);
 }
 
@@ -94,8 +94,7 @@ fn other_nodes<'a>(snapshot: &'a Snapshot<'_>) -> impl Iterator<Item = Peer<'a>>
             native: native.or_else(|| node.native.as_ref().and_then(numeric))?,
             schema_version: view
                 .and_then(|view| view.schema_version)
-                .map(uuid)
-                .unwrap_or_default(),
+                .map_or_default(uuid),
         })
     });
     // A node that is down keeps its address after another has taken it, and the address is the key of a row.

@@ -39,7 +39,7 @@ pub fn report_sections(table: &TableSchema) -> &'static [Section] {
         ("system_views", "pending_hints") => &[Section::Nodes],
         ("system_views", name) => {
             let found = TABLES.iter().find(|(known, ..)| *known == name);
-            found.map(|(_, sections, _)| *sections).unwrap_or_default()
+            found.map_or_default(|(_, sections, _)| *sections)
         }
         _ => &[],
     }

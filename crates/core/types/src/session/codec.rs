@@ -123,7 +123,7 @@ impl SessionToken {
 struct Encoder {
     bytes: Vec<u8>,
     /// The tags that have been written in full.
-    tags: SmallVec<[Tag; 16]>,
+    tags: SmallVec<Tag, 16>,
 }
 
 impl Encoder {
@@ -178,7 +178,7 @@ impl Encoder {
 struct Decoder<'a> {
     bytes: &'a [u8],
     /// The tags that have been read in full.
-    tags: SmallVec<[Tag; 16]>,
+    tags: SmallVec<Tag, 16>,
 }
 
 impl Decoder<'_> {

@@ -28,7 +28,7 @@ pub fn check(
             let entries = replicas
                 .get(host)
                 .and_then(|holdings| holdings.get(partition));
-            entries.map(Vec::as_slice).unwrap_or_default()
+            entries.map_or_default(Vec::as_slice)
         };
         let hosts = placement(partition);
         for pair in hosts.windows(2) {

@@ -99,7 +99,7 @@ fn divergent_reads(history: &TransactionHistory, orders: &Lists) -> Vec<String> 
     let mut found = Vec::new();
     for (reader, transaction) in history.transactions.iter().enumerate() {
         for (key, observation) in &transaction.reads {
-            let order = orders.get(key).map(Vec::as_slice).unwrap_or_default();
+            let order = orders.get(key).map_or_default(Vec::as_slice);
             let is_version = match observation {
                 Observation::List(values) => order.starts_with(values),
                 Observation::Last(Some(last)) if history.has_final_reads => {

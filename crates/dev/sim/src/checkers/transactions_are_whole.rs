@@ -23,7 +23,7 @@ pub fn check(history: &TransactionHistory) -> Vec<Violation> {
 }
 
 fn list_of<'a>(lists: &'a Lists, key: &RowKey) -> &'a [Value] {
-    lists.get(key).map(Vec::as_slice).unwrap_or_default()
+    lists.get(key).map_or_default(Vec::as_slice)
 }
 
 fn check_plain_read(

@@ -26,10 +26,7 @@ impl Cluster {
     /// Stops a node, copies its disk, and starts it again.
     pub(crate) async fn copy_disk(&self, index: NodeIndex) -> Result<DiskCopy, String> {
         self.stop(index).await;
-        let disk = self
-            .disk(index)
-            .map(|disk| lock(&disk).clone())
-            .unwrap_or_default();
+        let disk = self.disk(index).map_or_default(|disk| lock(&disk).clone());
         self.start(index, false);
         until(
             self,
@@ -77,10 +74,7 @@ impl Cluster {
 
     /// Copies the disk of a running node, as a volume snapshot does.
     pub(crate) fn snapshot_disk(&self, index: NodeIndex) -> DiskCopy {
-        let disk = self
-            .disk(index)
-            .map(|disk| lock(&disk).clone())
-            .unwrap_or_default();
+        let disk = self.disk(index).map_or_default(|disk| lock(&disk).clone());
         DiskCopy { index, disk }
     }
 

@@ -44,8 +44,7 @@ impl Disk {
             table.outboxes = self
                 .flushed
                 .get(id)
-                .map(|flushed| flushed.outboxes.clone())
-                .unwrap_or_default();
+                .map_or_default(|flushed| flushed.outboxes.clone());
         }
     }
 }

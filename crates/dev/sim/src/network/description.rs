@@ -94,9 +94,8 @@ pub(super) fn describe_lwt_request(
                 name(&propose.instance),
                 propose.ballot.micros
             )?;
-            let entries = Mutation::decode(propose.mutation)
-                .map(|mutation| mutation.entries)
-                .unwrap_or_default();
+            let entries =
+                Mutation::decode(propose.mutation).map_or_default(|mutation| mutation.entries);
             let state = entries
                 .iter()
                 .find(|entry| EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::PaxosState));

@@ -135,7 +135,7 @@ impl Call {
         Request {
             action: self.action.clone(),
             node,
-            epoch: metadata.map(|metadata| metadata.epoch).unwrap_or_default(),
+            epoch: metadata.map_or_default(|metadata| metadata.epoch),
             level,
             serial: level
                 .is_serial()
@@ -152,6 +152,7 @@ impl Call {
     }
 
     /// Executes the request on a node, without the receipt checker.
+    #[expect(clippy::result_large_err, reason = "the response is larger still")]
     pub(super) async fn execute(self, node: Node<SimWorld>) -> Result<Response, Failure> {
         let mut statements = Vec::new();
         for (text, values) in self.statements {

@@ -38,7 +38,7 @@ impl<I> Intake<I> {
                 count == 0 || count < limits.queue_items_max && total <= limits.queue_bytes_max;
             (fits && admitted < CLOSED).then(|| admitted + ITEM + bytes as u64)
         };
-        if self.admitted.fetch_update(AcqRel, Acquire, add).is_err() {
+        if self.admitted.try_update(AcqRel, Acquire, add).is_err() {
             return Err(item);
         }
         self.sender.send((item, bytes)).map_err(|unsent| unsent.0.0)

@@ -1,12 +1,13 @@
 //! Tests the minimum version and the revocation lists.
 
 use super::{Authority, authority, files, handshake, identity, issue};
-use crate::{Connection, Identity, TlsError, TlsPolicy, TlsVersion, connect, refusal_of};
+use crate::{
+    Connection, Identity, TlsError, TlsPolicy, TlsVersion, connect, crypto_provider, refusal_of,
+};
 use rcgen::{
     CertificateParams, CertificateRevocationListParams, KeyIdMethod, KeyPair, RevokedCertParams,
     date_time_ymd,
 };
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use std::fs;
@@ -71,7 +72,7 @@ async fn client_below_the_minimum_version_is_rejected() {
     issue(directory.path(), &ours, "127.0.0.1", false);
     let mut roots = RootCertStore::empty();
     roots.add(ours.der().clone()).unwrap();
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ClientConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS12])
         .unwrap()
         .with_root_certificates(roots)

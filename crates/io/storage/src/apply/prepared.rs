@@ -17,7 +17,7 @@ pub(crate) struct PreparedEntries {
     pub(super) prefix: Vec<u8>,
     pub(super) mutation: EncodedMutation,
     /// One for each stored entry of the mutation.
-    parsed: SmallVec<[ParsedEntry; 1]>,
+    parsed: SmallVec<ParsedEntry, 1>,
     /// The index entries that were derived from the mutation.
     derived: Option<Box<DerivedEntries>>,
 }

@@ -59,7 +59,7 @@ impl Recent {
     ) -> bool {
         if let Entry::Vacant(vacant) = self.changes.entry(key) {
             let take = |free: usize| free.checked_sub(change.len() + OVERHEAD_BYTES);
-            if allowance.0.fetch_update(Relaxed, Relaxed, take).is_err() {
+            if allowance.0.try_update(Relaxed, Relaxed, take).is_err() {
                 return false;
             }
             vacant.insert(Held {

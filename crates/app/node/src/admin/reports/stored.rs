@@ -14,7 +14,7 @@ const INTERVALS_PER_FULL_WRITE: u64 = 10;
 impl<W: World> ReportService<W> {
     pub(super) async fn persist_history(self: Arc<Self>) {
         // The first write is a full one, so that a node that keeps crashing still extends its history.
-        for round in 0_u64.. {
+        for round in 0_u64..=u64::MAX {
             self.context.world.sleep(RECENT_INTERVAL).await;
             if round.is_multiple_of(INTERVALS_PER_FULL_WRITE) {
                 self.write_whole_history().await;

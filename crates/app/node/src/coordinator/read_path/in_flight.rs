@@ -426,7 +426,7 @@ impl<W: World> InFlightRead<W> {
     ) -> Option<LocalRead> {
         let me = self.reader.context.me();
         let mut local = None;
-        let mut asked = SmallVec::<[(HostId, PeerRequest); 3]>::new();
+        let mut asked = SmallVec::<(HostId, PeerRequest), 3>::new();
         let mut repairs = Vec::new();
         let mut waker = None;
         for effect in effects {

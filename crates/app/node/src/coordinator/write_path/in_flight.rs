@@ -173,7 +173,7 @@ impl<W: World> InFlightWrite<W> {
         mut own: Option<EncodedMutation>,
     ) {
         let context = &self.writer.context;
-        let mut sends = SmallVec::<[HostId; 4]>::new();
+        let mut sends = SmallVec::<HostId, 4>::new();
         let mut hints = Vec::new();
         for effect in effects.drain(..) {
             let answer = match effect {

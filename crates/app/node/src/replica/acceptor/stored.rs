@@ -222,7 +222,5 @@ async fn read<W: World>(
 
 fn take_entries(reply: &mut DataReply) -> Vec<Entry> {
     let partition = reply.partitions.pop();
-    partition
-        .map(|partition| partition.entries)
-        .unwrap_or_default()
+    partition.map_or_default(|partition| partition.entries)
 }

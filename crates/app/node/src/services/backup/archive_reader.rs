@@ -144,10 +144,7 @@ impl<'a> ArchiveReader<'a> {
             },
         );
         let Some(limit) = reach.limit else {
-            return Ok(reach
-                .until_secs
-                .map(|_| format!("; {extent}"))
-                .unwrap_or_default());
+            return Ok(reach.until_secs.map_or_default(|_| format!("; {extent}")));
         };
         if matches!(limit, Limit::Gap(_))
             && self.was_on_since(&backup).await?

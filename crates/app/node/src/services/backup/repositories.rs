@@ -108,8 +108,7 @@ impl<W: World> Repositories<W> {
         let timeline = self
             .timelines
             .new_timeline_id()
-            .map(|id| format!("-{id}"))
-            .unwrap_or_default();
+            .map_or_default(|id| format!("-{id}"));
         let backup = format!(
             "{}-{epoch:04x}{random:04x}{timeline}",
             time.strftime("%Y%m%dT%H%M%SZ")

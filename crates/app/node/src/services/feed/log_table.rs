@@ -56,11 +56,7 @@ impl<W: World> LogTables<W> {
         let actor = options.login.as_ref().map(|login| &*login.role);
         let reader = &WindowReader::new(&log, &read.table, actor, read.deadline);
         let results = join_all(commands.into_iter().map(|command| async move {
-            let mut held = options
-                .share
-                .as_ref()
-                .map(Share::nothing)
-                .unwrap_or_default();
+            let mut held = options.share.as_ref().map_or_default(Share::nothing);
             let reply = reader.read(&command, &mut held).await?;
             read.recorder.add_scanned(reply.scanned);
             Ok((reply, None, held))

@@ -88,8 +88,7 @@ impl<W: World> LocalReporter<W> {
             sample: self
                 .process
                 .get()
-                .map(|process| process.sample())
-                .unwrap_or_default(),
+                .map_or_default(|process| process.sample()),
             totals: self.context.metrics.totals(),
             at: self.context.now(),
         }

@@ -60,10 +60,7 @@ impl Slots {
     pub(super) fn claim(&self) -> Option<SlotGuard<'_>> {
         for group in self.0.get(thread_number() % SHARDS)? {
             let set_lowest_free = |claimed: u64| Some(claimed | claimed.checked_add(1)?);
-            if let Ok(before) = group
-                .claimed
-                .fetch_update(Acquire, Relaxed, set_lowest_free)
-            {
+            if let Ok(before) = group.claimed.try_update(Acquire, Relaxed, set_lowest_free) {
                 let slots = group
                     .slots
                     .get_or_init(|| (0..u64::BITS).map(|_| Slot::new()).collect());

@@ -71,7 +71,7 @@ impl Request<'_> {
     #[inline]
     pub(super) fn empty_reservation(&self) -> Reservation {
         let share = self.options.share.as_ref();
-        share.map(Share::nothing).unwrap_or_default()
+        share.map_or_default(Share::nothing)
     }
 
     /// Keeps the memory that is still charged to `budget` reserved until the request ends.

@@ -116,7 +116,7 @@ impl<W: World> BulkLoader<W> {
             )));
         }
         let plan = LoadPlan::new(Arc::clone(&table), &load.columns)?;
-        let mut held = share.map(Share::nothing).unwrap_or_default();
+        let mut held = share.map_or_default(Share::nothing);
         held.resize(load.rows.iter().map(LoadRow::bytes).sum())?;
         let counters = if table.is_counter() {
             self.read_counters(&request, &plan, &load.rows).await?

@@ -201,7 +201,7 @@ impl<W: World> SelectRunner<W> {
                 }
             }
             let mut replies = Vec::with_capacity(reads.len());
-            let mut arrived = SmallVec::<[Reservation; 1]>::new();
+            let mut arrived = SmallVec::<Reservation, 1>::new();
             // Taking the parts in place copies each reply once instead of three times.
             for outcome in &mut reads {
                 let (reply, part, held) = outcome.as_mut().map_err(|error| {

@@ -92,7 +92,7 @@ impl<W: World> SnapshotCheck<W> {
                 .stored_snapshots()
                 .into_iter()
                 .find(|stored| stored.epoch == epoch);
-            return Some(stored.map(|stored| stored.tables).unwrap_or_default());
+            return Some(stored.map_or_default(|stored| stored.tables));
         }
         if !self.context.is_peer_up(host) {
             return None;

@@ -66,11 +66,7 @@ async fn run_script(script: impl AsRef<[u8]>) -> Run {
     std::fs::write(file.path(), script).unwrap();
     let (mut session, sink) = node.session(&[]);
     let result = session.run_file(file.path()).await;
-    let error = result
-        .as_ref()
-        .err()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let error = result.as_ref().err().map_or_default(ToString::to_string);
     let mut statements = executed.lock().unwrap().clone();
     statements.sort();
     Run {

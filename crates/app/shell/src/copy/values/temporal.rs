@@ -146,7 +146,15 @@ impl Dates {
 
     pub(super) fn date(&self, text: &str) -> Result<Value, Hint> {
         let formatted = self.parse_formatted(text).and_then(|parts| {
-            let of_timestamp = || Some(parts.to_timestamp().ok()?.to_zoned(TimeZone::UTC).date());
+            let of_timestamp = || {
+                Some(
+                    parts
+                        .to_timestamp()
+                        .ok()?
+                        .to_zoned_datetime(TimeZone::UTC)
+                        .date(),
+                )
+            };
             parts.to_date().ok().or_else(of_timestamp)
         });
         if let Some(date) = formatted {
@@ -181,7 +189,7 @@ impl Dates {
     pub(super) fn format(&self, millis: i64) -> Option<String> {
         let format = self.format.as_ref()?;
         let timestamp = Timestamp::from_millisecond(millis).ok()?;
-        strtime::format(format, &timestamp.to_zoned(TimeZone::UTC)).ok()
+        strtime::format(format, &timestamp.to_zoned_datetime(TimeZone::UTC)).ok()
     }
 
     fn parse_formatted(&self, text: &str) -> Option<BrokenDownTime> {
@@ -196,7 +204,9 @@ impl Dates {
             let millis = ((days - 25_569.0) * 86_400_000.0).round() as i64;
             let millis = Some(millis).filter(|millis| *millis < Timestamp::MAX.as_millisecond())?;
             let timestamp = Timestamp::from_millisecond(millis).ok()?;
-            return Some(BrokenDownTime::from(&timestamp.to_zoned(TimeZone::UTC)));
+            return Some(BrokenDownTime::from(
+                &timestamp.to_zoned_datetime(TimeZone::UTC),
+            ));
         }
         // %Y accepts "24" as the year 24, which is never the intention.
         let parts = strtime::parse(format, text).ok()?;
@@ -269,7 +279,7 @@ fn millis_of(parts: &BrokenDownTime) -> Option<i64> {
     let timestamp = parts.to_timestamp().ok().or_else(|| {
         let midnight = || Some(parts.to_date().ok()?.at(0, 0, 0, 0));
         let local = parts.to_datetime().ok().or_else(midnight)?;
-        Some(local.to_zoned(TimeZone::UTC).ok()?.timestamp())
+        Some(local.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp())
     })?;
     Some(timestamp.as_millisecond())
 }

@@ -100,9 +100,7 @@ impl Transaction<'_> {
         else {
             return result;
         };
-        let (mut rows, warnings) = result
-            .map(|result| (result.rows, result.warnings))
-            .unwrap_or_default();
+        let (mut rows, warnings) = result.map_or_default(|result| (result.rows, result.warnings));
         if rows.is_empty() {
             rows.push(vec![None; columns.len().saturating_sub(1)]);
         }

@@ -36,8 +36,7 @@ impl ReceiptChecker {
             let holders = record
                 .receipt
                 .as_ref()
-                .map(Receipt::acknowledged_by)
-                .unwrap_or_default();
+                .map_or_default(Receipt::acknowledged_by);
             findings.facts.push((
                 cell,
                 Fact {

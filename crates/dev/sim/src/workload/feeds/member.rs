@@ -141,11 +141,7 @@ impl Member {
 
     fn accept(&mut self, assignment: Assignment, sent_at: u64) {
         let now_micros = self.cluster.executor().now_micros();
-        let offsets = assignment
-            .cursor
-            .as_ref()
-            .map(offsets_of)
-            .unwrap_or_default();
+        let offsets = assignment.cursor.as_ref().map_or_default(offsets_of);
         self.cluster.executor().note(format_args!(
             "member {} has fence {} and {offsets:?}",
             self.sync.member, assignment.fence

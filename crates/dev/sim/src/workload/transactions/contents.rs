@@ -31,9 +31,7 @@ const COLUMNS: &str = "k, c, l, balance, shift";
 
 /// Returns a query for a partition or for a whole table.
 pub(super) fn select(keyspace: &str, table: usize, partition: Option<i64>) -> String {
-    let filter = partition
-        .map(|partition| format!(" WHERE k = {partition}"))
-        .unwrap_or_default();
+    let filter = partition.map_or_default(|partition| format!(" WHERE k = {partition}"));
     format!(
         "SELECT {COLUMNS} FROM {keyspace}.{}{filter}",
         TABLES.get(table).unwrap_or(&PAIRS)

@@ -175,7 +175,7 @@ impl TransactionClient {
         let Some(reply) = submitted.await else {
             return false;
         };
-        let cells = reply.rows.first().map(Vec::as_slice).unwrap_or_default();
+        let cells = reply.rows.first().map_or_default(Vec::as_slice);
         if cells.len() != 2 * request.reads.len() {
             self.reject(&reply, "has the wrong number of columns");
         }
@@ -254,10 +254,7 @@ impl TransactionClient {
             .submit(Request::new(Kind::Read(levels.get(choice).copied()), text))
             .await
         {
-            let list = self.observe(
-                &reply,
-                reply.rows.first().map(Vec::as_slice).unwrap_or_default(),
-            );
+            let list = self.observe(&reply, reply.rows.first().map_or_default(Vec::as_slice));
             self.update(reply.value, |transaction| {
                 transaction.reads = vec![(key, list)];
             });

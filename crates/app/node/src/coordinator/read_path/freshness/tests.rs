@@ -43,6 +43,7 @@ impl<'a> Client<'a> {
         client
     }
 
+    #[expect(clippy::result_large_err, reason = "the response is larger still")]
     async fn send(&mut self, node: u32, text: &str) -> Result<Response, Failure> {
         let request = Execute {
             statement: Statement::Text(text.to_owned()),

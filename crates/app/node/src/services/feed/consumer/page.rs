@@ -68,11 +68,7 @@ impl<'a, W: World> PageBuilder<'a, W> {
             wants_rows: subscription.wants_rows,
             events: Vec::new(),
             bytes: 0,
-            held: options
-                .share
-                .as_ref()
-                .map(Share::feed_page)
-                .unwrap_or_default(),
+            held: options.share.as_ref().map_or_default(Share::feed_page),
             lookup_bytes: 0,
         }
     }

@@ -49,9 +49,7 @@ impl<W: World> Rounds<W> {
     ) -> Result<Item<'r>, RequestError> {
         let mut statements = BoundStatements::None;
         let stamping = queued.request.kind.stamping();
-        let mut deletions = stamping
-            .map(|one| one.deletions.clone())
-            .unwrap_or_default();
+        let mut deletions = stamping.map_or_default(|one| one.deletions.clone());
         let reads = match &queued.request.kind {
             RequestKind::Settle => Vec::new(),
             RequestKind::Read(command) => read_set.add_serial_read(command.clone())?,

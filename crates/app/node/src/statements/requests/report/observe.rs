@@ -152,7 +152,7 @@ impl<W: World> RequestReporter<W> {
         );
         replicas.sort_by_key(|replica| Reverse(replica.waited));
         let (statement, scanned) = (summary.statement.as_deref(), summary.recorder.scanned());
-        let (keyspace, table) = statement.map(table_names).unwrap_or_default();
+        let (keyspace, table) = statement.map_or_default(table_names);
         SlowQuery {
             node: self.context.identity().internode.to_string(),
             started_millis: self
