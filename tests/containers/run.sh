@@ -14,7 +14,7 @@ PATH=$cache/compose/bin:$PATH:/usr/sbin
 
 if (($$ != 1)); then
     if ! "$python" -c 'import cassandra' 2>/dev/null; then
-        python3 -m venv --clear "$cache/containers-python"
+        "python$(<.python-version)" -m venv --clear "$cache/containers-python"
         "$python" -m pip install --quiet --disable-pip-version-check cassandra-driver==3.30.1
     fi
     export QUORATE_CGROUP=quorate-containers-$$

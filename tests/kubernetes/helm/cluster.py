@@ -224,7 +224,7 @@ def main() -> int:
             start_control_plane(Path(sys.argv[1].partition("=")[2]))
         else:
             start_cluster(Path(sys.argv[1]))
-    except (AssertionError, OSError):
+    except AssertionError, OSError:
         for log in sorted(TOP.glob("*.log")):
             print(f"== {log.name}", *log.read_text().splitlines()[-15:], sep="\n")
         raise

@@ -41,7 +41,7 @@ _PREPARED_MAX = 1000
 class Result:
     """The result of a statement. Iterating over it yields the driver's rows, and fetches further pages."""
 
-    def __init__(self, response: Any, fetch: Callable[[bytes], "Result"]) -> None:
+    def __init__(self, response: Any, fetch: Callable[[bytes], Result]) -> None:
         payload = response.response_future.custom_payload or {}
         self._fetch = fetch
         self._paging_state: bytes | None = response.paging_state
@@ -57,7 +57,7 @@ class Result:
             row = self.current_rows[0]
             self.applied = row["[applied]"] if isinstance(row, Mapping) else row[0]
 
-    def pages(self) -> Iterator["Result"]:
+    def pages(self) -> Iterator[Result]:
         """Yields this page and the following ones, each with its own receipt."""
         page = self
         yield page
@@ -76,7 +76,7 @@ class Result:
 class _Statements:
     """The method that a client and its sessions share."""
 
-    _client: "Client"
+    _client: Client
 
     def execute(
         self,
@@ -177,7 +177,7 @@ class Client(_Statements):
             driver.remove_request_init_listener(_keep_timestamp)
         driver.add_request_init_listener(_keep_timestamp)
 
-    def session(self, token: bytes = b"") -> "Session":
+    def session(self, token: bytes = b"") -> Session:
         """Starts a session with read-your-writes and monotonic reads, or resumes one from its token."""
         return Session(self, token)
 

@@ -8,6 +8,8 @@ use std::process::{Command, Output};
 
 /// The number of stderr lines to show when a tool fails.
 const LINES_MAX: usize = 12;
+/// The newest Python for which Cassandra's driver has wheels.
+const PYTHON_VERSION: &str = include_str!("../../../../.python-version").trim_ascii();
 
 /// Returns the cache directory that persists across test runs, as in `scripts/env.sh`.
 pub fn cache() -> anyhow::Result<PathBuf> {
@@ -50,16 +52,19 @@ pub fn with_cache_lock<T>(
 }
 
 /// Returns the interpreter of a cached Python environment with `packages`. Creates the environment if it
-/// cannot import `imports`.
+/// has other versions, or cannot import `imports`.
 pub fn python(name: &str, packages: &[&str], imports: &str) -> anyhow::Result<PathBuf> {
     with_cache_lock(name, |environment| {
         let python = environment.join("bin/python");
         let import = format!("import {imports}");
         let tried = || run(Command::new(&python).args(["-c", &import]));
-        if python.is_file() && tried().is_ok() {
+        let stamp = environment.join("installed");
+        let versions = format!("{PYTHON_VERSION} {}", packages.join(" "));
+        let is_current = std::fs::read_to_string(&stamp).is_ok_and(|text| text == versions);
+        if is_current && tried().is_ok() {
             return Ok(python);
         }
-        run(Command::new("python3")
+        run(Command::new(format!("python{PYTHON_VERSION}"))
             .args(["-m", "venv", "--clear"])
             .arg(environment))?;
         run(Command::new(&python)
@@ -67,6 +72,7 @@ pub fn python(name: &str, packages: &[&str], imports: &str) -> anyhow::Result<Pa
             .arg("--disable-pip-version-check")
             .args(packages))?;
         tried()?;
+        std::fs::write(stamp, versions)?;
         Ok(python)
     })
 }
@@ -77,10 +83,10 @@ pub fn cassandra_python() -> anyhow::Result<PathBuf> {
     let packages = [
         "cassandra-driver==3.30.1",
         "cqlsh==6.2.2",
-        "cryptography==48.0.0",
+        "cryptography==51.0.1",
         "lz4==4.4.5",
-        "PyJWT==2.10.1",
-        "pytest==8.4.2",
+        "PyJWT==2.16.0",
+        "pytest==9.2.0",
         "python-snappy==0.7.3",
     ];
     python(
