@@ -9,7 +9,7 @@ use std::process::Command;
 /// The Maven project that lists the required jars.
 const PROJECT: &str = "pom.xml";
 /// The Maven goal that copies the dependencies to a directory, with a pinned version.
-const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies";
 /// The annotation processor that generates the classes of the driver's object mapper.
 const MAPPER: &str = "com.datastax.oss.driver.internal.mapper.processor.MapperProcessor";
 

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-const VERSION: &str = "3.5.1";
+const VERSION: &str = "3.6.1";
 const WITHIN: Duration = Duration::from_mins(3);
 
 /// Returns the server's jar, which it fetches from Maven Central on the first run.
@@ -21,7 +21,7 @@ fn jar() -> anyhow::Result<PathBuf> {
             .args([
                 "-q",
                 "-B",
-                "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy",
+                "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy",
             ])
             .arg(format!(
                 "-Dartifact=io.zipkin:zipkin-server:{VERSION}:jar:exec"

@@ -3,7 +3,7 @@
 # interface. With arguments, it runs that command beside a broker instead, such as a benchmark.
 # Run it under scripts/env.sh. QUORATE_BIN names another binary than the development build.
 set -euo pipefail
-readonly kafka_version=4.1.1 client_version=2.16.2
+readonly kafka_version=4.4.0 client_version=2.16.2
 quorate=$(realpath -m -- "${QUORATE_BIN:-${CARGO_TARGET_DIR:?run this under scripts/env.sh}/debug/quorate}")
 cd "$(dirname "${BASH_SOURCE[0]}")"
 cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}
@@ -12,7 +12,7 @@ python=$cache/python-kafka/bin/python
 PATH=$PATH:/usr/sbin
 
 if [[ ! -d $jars ]]; then
-    mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
+    mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies \
         "-Dkafka.version=$kafka_version" "-DoutputDirectory=$jars.partial"
     mv "$jars.partial" "$jars"
 fi

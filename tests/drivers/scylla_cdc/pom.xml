@@ -32,7 +32,7 @@
             <artifactItem>
               <groupId>com.google.guava</groupId>
               <artifactId>guava</artifactId>
-              <version>33.4.8-jre</version>
+              <version>33.8.0-jre</version>
             </artifactItem>
             <artifactItem>
               <groupId>com.google.guava</groupId>
@@ -52,12 +52,12 @@
             <artifactItem>
               <groupId>org.slf4j</groupId>
               <artifactId>slf4j-api</artifactId>
-              <version>1.7.36</version>
+              <version>2.0.20</version>
             </artifactItem>
             <artifactItem>
               <groupId>org.slf4j</groupId>
               <artifactId>slf4j-nop</artifactId>
-              <version>1.7.36</version>
+              <version>2.0.20</version>
             </artifactItem>
           </artifactItems>
         </configuration>

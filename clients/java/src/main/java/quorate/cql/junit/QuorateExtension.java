@@ -117,12 +117,12 @@ public final class QuorateExtension implements BeforeAllCallback, AfterAllCallba
     public Quorate resolveParameter(ParameterContext parameter, ExtensionContext context) {
         // A test and its @BeforeEach methods get the same client.
         return context.getStore(ExtensionContext.Namespace.create(this))
-                .getOrComputeIfAbsent(context.getUniqueId(), id -> connect(), Keyspace.class)
+                .computeIfAbsent(context.getUniqueId(), id -> connect(), Keyspace.class)
                 .client();
     }
 
     private record Keyspace(Quorate client, String name, Process process)
-            implements ExtensionContext.Store.CloseableResource {
+            implements AutoCloseable {
         @Override
         public void close() {
             try (CqlSession driver = client.driver()) {
