@@ -7,7 +7,7 @@ trap 'rm -rf "$work"' EXIT
 git init --quiet "$work/repository"
 cd "$work/repository"
 mkdir scripts tests source
-printf 'module source\n\ngo 1.22\n' >source/go.mod
+printf 'module source\n\ngo 1.27.0\n' >source/go.mod
 
 readonly go_bad='package source\n\nimport "fmt"\n\nfunc %s() { fmt.Printf("%%d", "text") }\n'
 # shellcheck disable=SC2059 # the variable is the format

@@ -1,13 +1,11 @@
 module example
 
-go 1.22
+go 1.27.0
+
+require github.com/apache/cassandra-gocql-driver/v2 v2.2.0
 
 require (
-	github.com/apache/cassandra-gocql-driver/v2 v2.1.2
-	gopkg.in/inf.v0 v0.9.1
-)
-
-require (
-	github.com/golang/snappy v0.0.3 // indirect
-	github.com/pierrec/lz4/v4 v4.1.8 // indirect
+	github.com/golang/snappy v1.0.0 // indirect
+	github.com/pierrec/lz4/v4 v4.2.1 // indirect
+	gopkg.in/inf.v0 v0.9.1 // indirect
 )
