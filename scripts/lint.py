@@ -22,12 +22,21 @@ JAVA_LIBRARY = Path("clients/java")
 DEFAULT_CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "quorate"
 CACHE = Path(os.environ.get("QUORATE_CACHE", DEFAULT_CACHE))
 
-PYTHON_TOOLS = ["ruff==0.17.8", "mypy==2.5.0"]
+PYTHON_TOOLS = ["ruff==0.17.9", "mypy==2.5.0"]
 # The Python library is checked against the types of these.
-PYTHON_TOOLS += ["pytest==8.4.2", "types-grpcio==1.86.1.20261226", "types-protobuf==7.37.0.20261227"]
-NODE_TOOLS = ["eslint@9.39.1", "@eslint/js@9.39.1", "globals@16.5.0", "typescript@5.9.3", "@types/node@18.19.130"]
+PYTHON_TOOLS += ["pytest==9.2.0", "types-grpcio==1.86.1.20261226", "types-protobuf==7.37.0.20261227"]
+NODE_TOOLS = ["eslint@10.17.0", "@eslint/js@10.0.1", "globals@17.16.0", "typescript@7.1.2", "@types/node@26.6.13"]
 # The console is checked against the types of the versions in scripts/vendor-console.sh.
-NODE_TOOLS += ["preact@10.27.3", "uplot@1.6.32"]
+NODE_TOOLS += ["preact@10.29.8", "uplot@1.6.32"]
+TYPESCRIPT_OPTIONS = {
+    "checkJs": True,
+    "module": "nodenext",
+    "noEmit": True,
+    "skipLibCheck": True,
+    "strict": True,
+    "target": "es2025",
+    "types": ["node"],
+}
 ESLINT_CONFIG = """\
 import js from "@eslint/js";
 import globals from "globals";
@@ -111,11 +120,14 @@ def check_javascript(files: list[Path]) -> bool:
     config.write_text(ESLINT_CONFIG)
     results = [passes(programs / "eslint", "--max-warnings=0", "--config", config, *files)]
     if sources := without_tests(files):
-        options = ["--noEmit", "--allowJs", "--checkJs", "--strict", "--skipLibCheck"]
-        target = ["--target", "es2022", "--module", "nodenext", "--typeRoots", str(tools / "node_modules/@types")]
         declarations = sorted({found for path in sources for found in path.parent.glob("*.d.ts")})
-        libraries = ["--baseUrl", str(tools / "node_modules")]
-        results.append(passes(programs / "tsc", *options, *target, *libraries, *sources, *declarations))
+        # Only a project file can name libraries outside the checkout.
+        libraries = {"typeRoots": [f"{tools}/node_modules/@types"], "paths": {"*": [f"{tools}/node_modules/*"]}}
+        checked = [str(path.resolve()) for path in sources + declarations]
+        with tempfile.TemporaryDirectory() as project:
+            settings = {"compilerOptions": TYPESCRIPT_OPTIONS | libraries, "files": checked}
+            Path(project, "tsconfig.json").write_text(json.dumps(settings))
+            results.append(passes(programs / "tsc", "--project", project))
     return all(results)
 
 

@@ -17,6 +17,6 @@ vendor() { # package, version, files...
 }
 
 vendor uplot 1.6.32 dist/uPlot.iife.min.js dist/uPlot.min.css
-vendor preact 10.27.3 dist/preact.umd.js hooks/dist/hooks.umd.js
+vendor preact 10.29.8 dist/preact.umd.js hooks/dist/hooks.umd.js
 head -n -1 "$work/LICENSE" >LICENSE
 sha256sum -- LICENSE *.css *.js >SHA256SUMS
