@@ -131,7 +131,7 @@ style: setup-test fmt-check lint clippy ## format and lints of all languages; CI
 verify: style doc tidy ## format, lints, documentation and tidy, without tests
 
 bench: rocksdb ## all benchmarks of benches/
-	@scripts/setup.sh budget java latte
+	@scripts/setup.sh budget cassandra latte
 	@$(RELEASE_STEP) cargo build --release -p quorate
 	@$(IN_MIRROR) cargo bench -p quorate-benches --no-fail-fast
 
@@ -140,8 +140,8 @@ budget: ## what a request costs in instructions, allocations and context switche
 	@PGO=$(or $(PGO),0) PORTABLE=$(or $(PGO),0) $(IN_MIRROR) bash -c 'scripts/pgo.sh scripts/static.sh && QUORATE_BENCH_BIN=$(DIST)/static/quorate.full exec \
 		cargo bench --profile dev --workspace --bench budget'
 
-compare: optimized ## Quorate and Cassandra under the same requests (several hours; Cassandra needs Java 17 and Maven)
-	@scripts/setup.sh latte
+compare: optimized ## Quorate and Cassandra under the same requests (several hours)
+	@scripts/setup.sh cassandra latte
 	@$(IN_MIRROR) bash -c 'QUORATE_BENCH_BIN=$(DIST)/quorate exec \
 		cargo bench --profile dev --config profile.dev.package.quorate-benches.opt-level=2 \
 		--workspace --bench compare -- $(SECTIONS)'

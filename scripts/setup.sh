@@ -19,6 +19,7 @@
 #   fresh        the README's commands on a minimal Debian system
 #   console      the browser tests
 #   drivers      the tests with the Go, Java and Node.js drivers
+#   cassandra    the comparisons with Cassandra 5.0 and 6.0
 #   latte        the load generator
 #   migration    the tests that import from three versions of Cassandra
 #   porcupine    the checker of transaction histories
@@ -28,22 +29,26 @@
 #   go, java, node, openssl, python, shellcheck   these tools alone
 #
 # Debian packages need root, or sudo without a password. Otherwise the script prints the command to
-# run and fails.
+# run and fails. It also fails if Python, Java, Maven or Node.js is missing or too old: Debian 12 has
+# no packages of the required versions.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}
 PATH=$cache/go/bin:$PATH:/usr/sbin
 
-# Debian 12's Go is too old for tests/kubernetes.
-readonly go_version=1.26.8
+# Python stays behind its latest release until cassandra-driver and lz4 have wheels for that one.
+python_version=$(<"$here/../.python-version")
+readonly python_version java_version=25 maven_version=3.10 node_version=26
+# This release is installed if the system's Go is older than the modules require.
+readonly go_version=1.27.5
 declare -rA go_sha256=(
-    [amd64]=30c2b1bf7dcc88d3eb0a1364e47ddd9128edb3110a30e8a0ef61cd5856b31de7
-    [arm64]=02b36b6787b3ac767668f630e2998df45a3b1f9ffee08d1bf3ef6487cd658d99
+    [amd64]=4759eb3a2fe575e774414e1d470f4ba6306dabcd41721064d788ef09836a1476
+    [arm64]=925e6c32e83fc4081e5728484cfb43feefb530e39d38ee355a9753dba7d0993e
 )
 
 readonly seaweedfs_package=seaweedfs-4.18-hfc2019e_0
 readonly seaweedfs_sha256=9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288
-# Cassandra 3.11 and 4.1 do not run on Debian 12's Java 17.
+# Cassandra 3.11 and 4.1 do not run on Java 17 or newer.
 readonly java8_package=openjdk-8.0.472-h4d9bdce_0
 readonly java8_sha256=e59d670ce17e1b7aefd336f183690a1782d613070b1cf00bfb2ec66761651cc8
 # For each directory in the cache: the conda-forge package, its SHA-256, and a program in it.
@@ -58,9 +63,8 @@ declare -rA deployment_tools=(
     ["kubernetes-server-1.33"]="kubernetes-server-1.33.4-hc050d84_0 a961963d4f91b4763933e3ca79fe67572a9a3a3826b1dfea4e159d0aca2f4cb9 kube-apiserver"
     [compose]="docker-compose-5.5.1-hfc2019e_0 3e0d851dd1a79de75ae7b07d4821179dac2724d870a76b207a6832670bec1bc0 docker-compose"
 )
-readonly azurite_version=3.37.0
-# These versions run on Debian 12's Node.js 18.
-readonly browser_tools=(@playwright/test@1.56.1 playwright-core@1.56.1 @axe-core/playwright@4.11.0 axe-core@4.11.0)
+readonly azurite_version=3.38.0
+readonly browser_tools=(@playwright/test@1.66.1 playwright-core@1.66.1 @axe-core/playwright@4.14.1 axe-core@4.14.2)
 
 packages=()
 reasons=()
@@ -68,6 +72,7 @@ missing_tools=()
 needs_go=false
 needs_seaweedfs=false
 needs_java8=false
+needs_java17=false
 needs_azurite=false
 needs_browser_tools=false
 
@@ -83,6 +88,14 @@ need() { # package, reason
 
 need_program() { # program, package, reason
     type -P "$1" >/dev/null || need "$2" "$3"
+}
+
+require_version() { # name, oldest version, command that prints the version...
+    local found=none
+    [[ ! $("${@:3}" 2>/dev/null) =~ [0-9]+(\.[0-9]+)* ]] || found=${BASH_REMATCH[0]}
+    if [[ $found == none ]] || ! printf '%s\n' "$2" "$found" | sort --version-sort --check=quiet; then
+        die "please install $1 $2 or newer, and put $3 on the PATH (found: $found)"
+    fi
 }
 
 need_conda_tools() { # name of the program to install
@@ -125,13 +138,12 @@ check() { # job
             check openssl
             check shellcheck
             check console
+            check python
             { cargo fmt --version && cargo clippy --version; } >/dev/null 2>&1 || rustup_add component rustfmt clippy
             need_program ip iproute2 "sets up the network namespaces of tests"
             need_program kill procps "sends signals to test nodes"
-            need_program python3 python3 "runs the tests and the Python drivers"
             need_program promtool prometheus "checks the metrics and alert rules"
             need_program rsyslogd rsyslog "receives the audit log"
-            python3 -c 'import venv, ensurepip' 2>/dev/null || need python3-venv "installs the Python drivers and linters"
             ;;
         budget)
             check build
@@ -164,7 +176,6 @@ check() { # job
             check image
             check python
             need_program rpmbuild rpm "builds the RPM"
-            python3 -c 'import venv, ensurepip' 2>/dev/null || need python3-venv "installs the wheel in its test"
             ;;
         kafka)
             check build
@@ -173,10 +184,10 @@ check() { # job
         kubernetes)
             check image
             check go
+            check python
             need_program runc runc "runs the containers of pods"
             need_program ip iproute2 "creates the networks of pods"
             need_program openssl openssl "creates the certificate of pods"
-            need_program python3 python3 "runs the tests of the chart"
             need_program zstd zstd "unpacks a support bundle"
             need_program etcd etcd-server "stores the objects of Kubernetes"
             need_program containerd containerd "runs the kubelet's containers"
@@ -187,14 +198,13 @@ check() { # job
             done
             ;;
         containers)
+            check python
             need_program buildah buildah "builds the image"
             need_program podman podman "runs the containers"
             need_program runc runc "runs the containers"
             need_program ip iproute2 "sets up the network namespace of the test"
             need_program iptables iptables "publishes the ports of containers"
             need_program curl curl "asks whether a node is ready"
-            need_program python3 python3 "runs the Python driver"
-            python3 -c 'import venv, ensurepip' 2>/dev/null || need python3-venv "installs the Python driver"
             [[ -x /usr/lib/podman/netavark ]] || need netavark "connects the containers"
             [[ -x /usr/lib/podman/aardvark-dns ]] || need aardvark-dns "resolves the names of containers"
             need_deployment_tool compose
@@ -210,11 +220,19 @@ check() { # job
             check java
             ;;
         java)
-            need_program javac default-jdk-headless "compiles the Java test programs, and runs Cassandra"
-            need_program mvn maven "downloads the Java driver and Cassandra"
+            require_version JDK "$java_version" javac --version
+            require_version Maven "$maven_version" mvn --batch-mode --version
+            ;;
+        cassandra)
+            check java
+            if [[ ! -x $cache/java17/bin/java ]]; then
+                needs_java17=true
+                compgen -G '/usr/lib/jvm/java-17-openjdk-*/bin/java' >/dev/null ||
+                    need openjdk-17-jre-headless "runs Cassandra 5.0 and 6.0"
+            fi
             ;;
         migration)
-            check java
+            check cassandra
             need_program openssl openssl "creates Cassandra's keystore"
             if [[ ! -x $cache/java8/bin/java ]]; then
                 needs_java8=true
@@ -250,10 +268,14 @@ check() { # job
             fi
             ;;
         node)
-            need_program node nodejs "runs JavaScript programs"
-            need_program npm npm "installs JavaScript packages"
+            require_version Node.js "$node_version" node --version
+            type -P npm >/dev/null || die "please install npm, which comes with Node.js"
             ;;
-        python) need_program python3 python3 "runs the release tier" ;;
+        python)
+            require_version Python "$python_version" python3 --version
+            "python$python_version" -c 'import venv, ensurepip' 2>/dev/null ||
+                die "please install python$python_version with its venv module: the tests run the Python driver on it"
+            ;;
         shellcheck) need_program shellcheck shellcheck "lints shell scripts" ;;
         *) die "unknown job '$1'; the top of $0 lists the jobs" ;;
     esac
@@ -306,6 +328,13 @@ install_from_conda() { # directory in the cache, package, SHA-256, program
     mv "$partial" "$cache/$1"
 }
 
+# Cassandra 5.0 and 6.0 do not run on Java 25. The tests find their Java through this link.
+link_java17() {
+    local homes=(/usr/lib/jvm/java-17-openjdk-*)
+    mkdir -p "$cache"
+    ln -sfT "${homes[0]}" "$cache/java17"
+}
+
 install_from_npm() { # directory in the cache, packages...
     local partial=$cache/$1.partial
     echo "setup: installing ${*:2} into $cache/$1" >&2
@@ -334,6 +363,7 @@ done
 ! "$needs_go" || install_go
 ! "$needs_seaweedfs" || install_from_conda seaweedfs "$seaweedfs_package" "$seaweedfs_sha256" weed
 ! "$needs_java8" || install_from_conda java8 "$java8_package" "$java8_sha256" java
+! "$needs_java17" || link_java17
 for tool in "${missing_tools[@]}"; do
     read -r package sha256 program <<<"${deployment_tools[$tool]}"
     install_from_conda "$tool" "$package" "$sha256" "$program"

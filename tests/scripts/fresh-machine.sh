@@ -4,7 +4,7 @@
 #   fresh-machine.sh --new FOLDER COMMAND...   installs the system in FOLDER, with an empty cache
 #   fresh-machine.sh FOLDER COMMAND...         uses that system again
 #
-# The system gets this machine's Rust toolchain, and its settings for reaching package registries.
+# The system gets this machine's Rust toolchain, Python and Node.js, and its settings for reaching package registries.
 set -euo pipefail
 checkout=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 ((EUID == 0)) || { echo "fresh-machine: only root can install a system" >&2 && exit 1; }
@@ -19,10 +19,14 @@ install_system() {
     install -D /dev/null "$root/fresh-machine"
     local site
     site=$(apt-get indextargets --no-release-info --format "\$(SITE)" 'Created-By: Packages' 'Release: bookworm' | sed -n 1p)
-    PATH=$PATH:/usr/sbin debootstrap --variant=minbase --include=ca-certificates,git,make bookworm "$root" ${site:+"$site"} >/dev/null
+    PATH=$PATH:/usr/sbin debootstrap --variant=minbase --include=ca-certificates,git,libatomic1,make bookworm "$root" ${site:+"$site"} >/dev/null
     cp --parents --dereference --remove-destination /etc/{hosts,resolv.conf,ssl/certs/ca-certificates.crt} "$root"
     cp -a /etc/apt/apt.conf.d "$root/etc/apt"
     cp -a "$(rustc --print sysroot)" "$root/opt/rust"
+    cp -aH "$("python$(<"$checkout/.python-version")" -c 'import sys; print(sys.base_prefix)')" "$root/opt/python"
+    install -D "$(node --print process.execPath)" "$root/opt/node/bin/node"
+    cp -a "$(dirname "$(realpath "$(type -P npm)")")/.." "$root/opt/node/npm"
+    ln -s ../npm/bin/npm-cli.js "$root/opt/node/bin/npm"
     mkdir "$root/opt/home"
     git clone --quiet "file://$checkout" "$root/opt/quorate"
 }
@@ -42,4 +46,5 @@ exec unshare --mount sh -ec '
     mount --bind "$0" "$0"
     for folder in proc sys dev; do mount --rbind "/$folder" "$0/$folder"; done
     exec chroot "$0" "$@"
-' "$root" env -i -C /opt/quorate HOME=/opt/home LANG=C.UTF-8 PATH=/opt/rust/bin:/usr/sbin:/usr/bin "${settings[@]}" "${@:2}"
+' "$root" env -i -C /opt/quorate HOME=/opt/home LANG=C.UTF-8 \
+    PATH=/opt/rust/bin:/opt/python/bin:/opt/node/bin:/usr/sbin:/usr/bin "${settings[@]}" "${@:2}"

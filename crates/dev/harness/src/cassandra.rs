@@ -15,7 +15,7 @@ const LOG_TAIL_LINES: usize = 30;
 /// The timeout for a node to start.
 pub const START_MAX: Duration = Duration::from_mins(3);
 /// The Maven goal that copies dependencies to a directory.
-const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies";
 
 /// The internal packages that Java 17 must open to Cassandra.
 const OPENED: [&str; 25] = [
@@ -60,9 +60,9 @@ pub enum Version {
     V3_11,
     /// Cassandra 4.1, on Java 8.
     V4_1,
-    /// Cassandra 5.0, on the system's Java 17.
+    /// Cassandra 5.0, on Java 17.
     V5_0,
-    /// Cassandra 6.0, which has transactions, on the system's Java 17.
+    /// Cassandra 6.0, which has transactions, on Java 17.
     V6_0,
 }
 
@@ -82,23 +82,18 @@ impl Version {
         let jars = self.jars()?.display().to_string();
         let mut words = launcher.to_vec();
         if matches!(self, Self::V5_0 | Self::V6_0) {
-            words.push("java".to_owned());
+            words.push(installed_java(17, "cassandra")?);
             words.extend(OPENED.into_iter().flat_map(|package| {
                 ["opens", "exports"].map(|access| format!("--add-{access}={package}=ALL-UNNAMED"))
             }));
         } else {
-            let java = cache()?.join("java8/bin/java");
-            ensure!(
-                java.is_file(),
-                "Java 8 is missing: run scripts/setup.sh migration"
-            );
             let jamm = if self == Self::V3_11 {
                 "0.3.0"
             } else {
                 "0.3.2"
             };
             words.extend([
-                java.display().to_string(),
+                installed_java(8, "migration")?,
                 format!("-javaagent:{jars}/jamm-{jamm}.jar"),
             ]);
         }
@@ -126,6 +121,16 @@ impl Version {
             Ok(jars.to_owned())
         })
     }
+}
+
+/// Returns the path of the `java` that `scripts/setup.sh` installs for `job`. The system's is too new for Cassandra.
+fn installed_java(release: u8, job: &str) -> anyhow::Result<String> {
+    let java = cache()?.join(format!("java{release}/bin/java"));
+    ensure!(
+        java.is_file(),
+        "Java {release} is missing: run scripts/setup.sh {job}"
+    );
+    Ok(java.display().to_string())
 }
 
 /// The configuration of a Cassandra node in datacenter `dc1`.
