@@ -14,6 +14,8 @@ LISTENERS = f"PLAINTEXT://{BROKER},CONTROLLER://127.0.0.1:9093,SASL_SSL://{SECUR
 LOGIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 PARTITIONS = 3
 WITHIN = 180
+# A restarted broker waits for its old session to end. If a transaction times out meanwhile, after 60 seconds, the
+# broker loses the abort (decision 119).
 SETTINGS = f"""
 process.roles=broker,controller
 node.id=1
@@ -27,7 +29,7 @@ listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL
 controller.quorum.voters=1@127.0.0.1:9093
 auto.create.topics.enable=false
 num.partitions={PARTITIONS}
-broker.session.timeout.ms=60000
+broker.session.timeout.ms=20000
 offsets.topic.num.partitions=1
 offsets.topic.replication.factor=1
 transaction.state.log.num.partitions=1

@@ -63,11 +63,16 @@ impl Kafka {
             .set("compression.type", "producer");
         self.create_compacted(cursor_topic).await?;
 
+        // Kafka does not end a transaction in a partition without a leader. The next commit would then include the cursor
+        // of a page that was aborted.
+        self.begin_with_marker(&session).await?;
+        call(&session, |producer| {
+            producer.abort_transaction(STEP_TIMEOUT)
+        })
+        .await?;
+
         // The open transaction of another sender can hide later commits, and an older cursor would repeat changes.
-        session.begin_transaction()?;
-        let marker = self.cursor_record(MARKER, "");
-        let delivery = session.send_result(marker).map_err(|(error, _)| error)?;
-        let end = offset_of(delivery).await?;
+        let end = self.begin_with_marker(&session).await?;
         call(&session, commit_transaction).await?;
         let properties = config::cursor_reader(&self.options);
         let topic = self.slot.topic.clone();
@@ -80,6 +85,14 @@ impl Kafka {
             self.create_compacted(topic).await?;
         }
         Ok((session, cursors))
+    }
+
+    /// Begins a transaction with a marker in the cursor topic, and returns the marker's offset.
+    async fn begin_with_marker(&self, session: &Session) -> KafkaResult<i64> {
+        session.begin_transaction()?;
+        let marker = self.cursor_record(MARKER, "");
+        let delivery = session.send_result(marker).map_err(|(error, _)| error)?;
+        offset_of(delivery).await
     }
 
     /// Creates a topic unless it exists. A user who may not create topics gets an error from the first write instead.
