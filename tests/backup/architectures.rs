@@ -1,4 +1,4 @@
-//! Arm64 nodes under qemu, beside x86-64 nodes and on their files. `tests/scripts/arm64.sh cluster` runs these tests.
+//! Arm64 nodes under qemu, beside x86-64 nodes and on their files. `tests/scripts/arm64.sh` prepares these tests.
 
 use crate::repository::TestRepository;
 use crate::shop::{self, admin, contents};
@@ -10,7 +10,7 @@ use std::path::PathBuf;
 /// Returns a script that runs an arm64 binary under qemu: `dynamic` for that of the packages, or `static` for the image's.
 fn emulated(linkage: &str) -> anyhow::Result<PathBuf> {
     let directory = std::env::var_os("QUORATE_EMULATED")
-        .context("QUORATE_EMULATED is not set; run make test-release PARTS=arm64/cluster")?;
+        .context("QUORATE_EMULATED is not set; run make test-release PARTS=arm64")?;
     Ok(PathBuf::from(directory).join(linkage))
 }
 

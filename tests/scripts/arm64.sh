@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Tests the build for Arm under qemu. Run it through scripts/mirror.sh.
 #
-#   arm64.sh libraries   the unit tests of the storage engine and of the crates that define formats
-#   arm64.sh formats     the binary of `make arm64` opens the data directories and backups of earlier releases
-#   arm64.sh cluster     it runs beside x86-64 nodes, and exchanges data directories and backups with them
+#   arm64.sh libraries           the unit tests of the storage engine and of the crates that define formats
+#   arm64.sh formats             the binary of `make arm64` opens the data directories and backups of earlier releases
+#   arm64.sh launch COMMAND...   runs tests that start it beside x86-64 nodes: scripts/run_tests.py --part arm64
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 binaries=${DIST_DIR:-$CARGO_TARGET_DIR/dist}/arm64
@@ -38,10 +38,10 @@ case ${1:-} in
         write_launchers
         QUORATE_BIN=$QUORATE_EMULATED/dynamic scripts/run_tests.py compatibility::data:: backup::backups::the_backups_of_all_formats
         ;;
-    cluster)
+    launch)
         scripts/setup.sh processor
         write_launchers
-        scripts/run_tests.py --part arm64
+        "${@:2}"
         ;;
-    *) echo "usage: arm64.sh libraries | formats | cluster" >&2 && exit 2 ;;
+    *) echo "usage: arm64.sh libraries | formats | launch COMMAND..." >&2 && exit 2 ;;
 esac

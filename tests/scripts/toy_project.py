@@ -23,7 +23,8 @@ class ToyProject(unittest.TestCase):
         }
         (self.folder / ".gitconfig").write_text("[user]\nname = Test\nemail = test@localhost\n")
         shutil.copytree(ROOT / "scripts", self.checkout / "scripts", ignore=shutil.ignore_patterns("demo", "__py*"))
-        shutil.copy(ROOT / "Makefile", self.checkout)
+        for name in ("Makefile", ".python-version"):
+            shutil.copy(ROOT / name, self.checkout)
         self.write("Cargo.toml", '[workspace.package]\nversion = "1.0.0"\n')
         self.write(".gitignore", "/ignored\n")
         self.run_command("git", "init", "--quiet")
