@@ -11,6 +11,8 @@ use std::sync::{Mutex, MutexGuard};
 /// other number for a token.
 pub(crate) type Span = RangeInclusive<u64>;
 
+const ALL_KEYS: Span = 0..=u64::MAX;
+
 /// The corrupt files of a table's current column family.
 #[derive(Debug, Default)]
 pub(crate) struct Damage {
@@ -55,8 +57,8 @@ impl Salvaged {
     pub(crate) fn nothing() -> Self {
         Self {
             files: Vec::new(),
-            lost: Vec::from([0..=u64::MAX]),
-            to_repair: Vec::from([0..=u64::MAX]),
+            lost: vec![ALL_KEYS],
+            to_repair: vec![ALL_KEYS],
         }
     }
 
