@@ -296,8 +296,8 @@ fn count_in(folder: &Path, cluster: &Cluster) -> anyhow::Result<[Counts; KINDS]>
 
 /// Creates an empty directory for profiles in the build directory.
 fn profiles() -> anyhow::Result<PathBuf> {
-    let program = std::env::current_exe()?;
-    let build = program.ancestors().nth(3).context("no build folder")?;
+    let profile = quorate_benches::nodes::profile_directory()?;
+    let build = profile.parent().context("no build folder")?;
     let folder = build.join("budget");
     if folder.exists() {
         std::fs::remove_dir_all(&folder)?;

@@ -20,8 +20,8 @@ pub(crate) struct Bar {
 
 /// Creates the output directory for charts in the build directory.
 pub(crate) fn folder() -> anyhow::Result<PathBuf> {
-    let program = std::env::current_exe()?;
-    let build = program.ancestors().nth(3).context("no build folder")?;
+    let profile = quorate_benches::nodes::profile_directory()?;
+    let build = profile.parent().context("no build folder")?;
     let folder = build.join("pictures");
     std::fs::create_dir_all(&folder)?;
     eprintln!("    pictures are put into {}", folder.display());

@@ -19,18 +19,27 @@ use tempfile::TempDir;
 const NETWORKS: [u8; 4] = [250, 251, 252, 253];
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// Returns the directory of this program's cargo profile, such as `target/release`.
+///
+/// # Errors
+/// When cargo has not built it there.
+pub fn profile_directory() -> anyhow::Result<PathBuf> {
+    // This program is PROFILE/build/PACKAGE/HASH/out/NAME.
+    let program = std::env::current_exe()?;
+    Ok(program
+        .ancestors()
+        .nth(5)
+        .context("no build folder")?
+        .into())
+}
+
 /// Returns the release binary: `QUORATE_BENCH_BIN`, or the one in this build directory, or
 /// `QUORATE_BIN`.
 ///
 /// # Errors
 /// When there is none.
 pub fn binary() -> anyhow::Result<PathBuf> {
-    let beside = std::env::current_exe()?;
-    // This program is target/release/deps/<name>.
-    let beside = beside
-        .ancestors()
-        .nth(2)
-        .map(|folder| folder.join("quorate"));
+    let beside = Some(profile_directory()?.join("quorate"));
     let candidates = [
         std::env::var_os("QUORATE_BENCH_BIN").map(PathBuf::from),
         beside,

@@ -61,15 +61,18 @@ fn rust(source: &Path) -> anyhow::Result<Command> {
     for line in String::from_utf8(built.stdout)?.lines() {
         let message: serde_json::Value = serde_json::from_str(line)?;
         let text = |pointer| message.pointer(pointer).and_then(serde_json::Value::as_str);
-        if let (Some(name @ ("quorate_client" | "scylla" | "tokio")), Some(library)) =
-            (text("/target/name"), text("/filenames/0"))
-            && Path::new(library)
-                .extension()
-                .is_some_and(|extension| extension == "rlib")
-        {
-            let directory = Path::new(library).parent().context("no directory")?;
-            rustc.arg(format!("--extern={name}={library}"));
+        let (Some(name), Some(library)) = (text("/target/name"), text("/filenames/0")) else {
+            continue;
+        };
+        let path = Path::new(library);
+        let extension = path.extension().and_then(|extension| extension.to_str());
+        if matches!(extension, Some("rlib" | "so")) {
+            // Each crate has a directory of its own.
+            let directory = path.parent().context("no directory")?;
             rustc.arg(format!("-Ldependency={}", directory.display()));
+            if matches!(name, "quorate_client" | "scylla" | "tokio") {
+                rustc.arg(format!("--extern={name}={library}"));
+            }
         }
     }
     run(&mut rustc)?;
