@@ -7,7 +7,7 @@
 use anyhow::ensure;
 use bytes::Bytes;
 use quorate_benches::native::{Connection, up_to};
-use quorate_benches::nodes::Cluster;
+use quorate_benches::nodes::{Cluster, ENCRYPTED};
 use quorate_benches::samples::VALUE_BYTES;
 use quorate_benches::{Run, Table, cpu, micros};
 use quorate_frame::WireValue;
@@ -29,7 +29,6 @@ const SETTINGS: [&str; 3] = [
     "write_timeout_ms=60000",
     "block_cache_bytes=8MiB",
 ];
-const KEY: &str = "encryption_key_command=echo,this-key-is-public-and-only-for-benchmarks";
 const INSERT: &str = "INSERT INTO bench.kv (k, v) VALUES (?, ?)";
 const SELECT: &str = "SELECT v FROM bench.kv WHERE k = ?";
 
@@ -110,7 +109,7 @@ fn main() -> anyhow::Result<()> {
     let count = run.rows(ROWS)?.div_ceil(ROUNDS);
     let runtime = Runtime::new()?;
     let mut plain = Node::start(&runtime, &[])?;
-    let mut encrypted = Node::start(&runtime, &[KEY])?;
+    let mut encrypted = Node::start(&runtime, &[ENCRYPTED])?;
     let mut table = Table::new(
         "Encryption at rest: CPU µs per request",
         &["request", "plain", "encrypted", "encrypted : plain"],

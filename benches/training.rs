@@ -1,15 +1,17 @@
 //! The workload from which `scripts/pgo.sh` records a profile. It measures nothing.
 //!
-//! The compiler inlines less in code that the profile has not seen, so the workload covers many kinds of request, both
-//! protocols and the background work.
+//! The compiler optimizes for size the code that the profile has not seen, so the workload covers many kinds of request,
+//! both protocols, change feeds, encryption at rest and the background work.
 
+use anyhow::ensure;
 use quorate_benches::Run;
 use quorate_benches::application::{Application, Kind};
 use quorate_benches::native::{Connection, number, up_to};
-use quorate_benches::nodes::{Cluster, Stop};
+use quorate_benches::nodes::{Cluster, ENCRYPTED, Stop, binary};
 use quorate_client::Client;
 use quorate_random::Random;
 use quorate_types::ConsistencyLevel;
+use std::process::{Command, Stdio};
 
 const ROWS: u64 = 30_000;
 const REQUESTS: [(Kind, usize); 8] = [
@@ -77,13 +79,28 @@ const TRANSACTIONS: [(&str, &[u64], usize); 3] = [
     ),
 ];
 
+/// Each table with a feed, its `cdc` option, and the flags of its reader.
+const FEEDS: [(&str, &str, &[&str]); 2] = [
+    ("shop.events", "true", &["--rows"]),
+    (
+        "shop.images",
+        "{'enabled': true, 'preimage': true, 'postimage': true}",
+        &[],
+    ),
+];
+const FEED_WRITES: usize = 10_000;
+
 fn main() -> anyhow::Result<()> {
     if Run::begin("training").is_none() {
         return Ok(());
     }
     let runtime = tokio::runtime::Runtime::new()?;
-    for (nodes, level) in [(1, ConsistencyLevel::One), (3, ConsistencyLevel::Quorum)] {
-        let mut cluster = Cluster::start(nodes, &SETTINGS)?;
+    for (nodes, level, encryption) in [
+        (1, ConsistencyLevel::One, None),
+        (3, ConsistencyLevel::Quorum, Some(ENCRYPTED)),
+    ] {
+        let settings: Vec<_> = SETTINGS.into_iter().chain(encryption).collect();
+        let mut cluster = Cluster::start(nodes, &settings)?;
         let client = runtime.block_on(cluster.wait_until_ready())?;
         let connection = Connection::open(&cluster.native_address(1), level)?;
         let mut application = Application::create(connection, nodes, ROWS)?;
@@ -95,6 +112,7 @@ fn main() -> anyhow::Result<()> {
         }
         runtime.block_on(drive_grpc(&client))?;
         drive_transactions(&cluster.native_address(1))?;
+        drive_feeds(&cluster, level)?;
         cluster.admin(1, "compact shop.orders")?;
         if nodes > 1 {
             cluster.admin(1, "repair shop")?;
@@ -123,6 +141,35 @@ fn drive_transactions(address: &str) -> anyhow::Result<()> {
             let account = |index: &u64| number((first + index * distance) % ACCOUNTS as u64);
             statement.execute(markers.iter().map(account).collect())
         })?;
+    }
+    Ok(())
+}
+
+fn drive_feeds(cluster: &Cluster, level: ConsistencyLevel) -> anyhow::Result<()> {
+    let mut connection = Connection::open(&cluster.native_address(1), level)?;
+    for (table, cdc, flags) in FEEDS {
+        connection.query(&format!(
+            "CREATE TABLE {table} (k bigint PRIMARY KEY, n bigint, note text) WITH cdc = {cdc}"
+        ))?;
+        let insert = connection.prepare(&format!(
+            "INSERT INTO {table} (k, n, note) VALUES (?, ?, 'a short note')"
+        ))?;
+        let mut serial = 0;
+        connection.drive(32, up_to(FEED_WRITES), || {
+            serial += 1;
+            // Each row is written twice, so that half of the changes have a row before them.
+            insert.execute(vec![
+                number(serial % (FEED_WRITES as u64 / 2)),
+                number(serial),
+            ])
+        })?;
+        let status = Command::new(binary()?)
+            .args(["changes", table, "--from", "oldest", "--stop-at-end"])
+            .args(flags)
+            .args(["--host", &cluster.address(1)])
+            .stdout(Stdio::null())
+            .status()?;
+        ensure!(status.success(), "cannot read the feed of {table}");
     }
     Ok(())
 }

@@ -109,7 +109,7 @@ else
 fi
 echo "$inputs" >"$folder/inputs"
 
-# -pgso=false keeps LLVM from optimizing for size the code that the workload has not run.
+# LLVM optimizes for size the code that the workload has hardly run. By default, it would include warm code too.
 export "${settings[@]}" "QUORATE_ROCKSDB_PGO=use:$folder/rocksdb"
-export "RUSTFLAGS=${RUSTFLAGS:-} -Cprofile-use=$profile -Cllvm-args=-pgso=false"
+export "RUSTFLAGS=${RUSTFLAGS:-} -Cprofile-use=$profile -Cllvm-args=-pgso-cold-code-only"
 build 'Compiling the optimized build' "$@"

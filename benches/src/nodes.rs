@@ -19,6 +19,10 @@ use tempfile::TempDir;
 const NETWORKS: [u8; 4] = [250, 251, 252, 253];
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// The setting that turns on encryption at rest.
+pub const ENCRYPTED: &str =
+    "encryption_key_command=echo,this-key-is-public-and-only-for-benchmarks";
+
 /// Returns the directory of this program's cargo profile, such as `target/release`.
 ///
 /// # Errors
