@@ -215,6 +215,8 @@ async fn check_native(cluster: &Cluster, client: &Client) -> anyhow::Result<()> 
 }
 
 async fn check_explain(client: &Client) -> anyhow::Result<()> {
+    let explained = format!("EXPLAIN CONSISTENCY {LWT}");
+    ensure!(!client.cql(&explained).execute().await?.applied());
     let balances = async || client.cql(READ_ONLY).fetch_one::<(i32, i32)>().await;
     for (prefix, amount, moved, parts) in [
         ("EXPLAIN", "1", 0, &["bank.accounts"][..]),

@@ -61,7 +61,8 @@ impl Response {
     }
 
     /// For `BEGIN TRANSACTION`, returns whether its condition held, which is true if it has no `IF`. Returns `None` for
-    /// other statements. The rows of a transaction are those of its `SELECT`, from before its writes.
+    /// other statements, except `EXPLAIN CONSISTENCY` of an LWT. The rows of a transaction are those of its `SELECT`,
+    /// from before its writes.
     pub const fn transaction_applied(&self) -> Option<bool> {
         self.transaction_applied
     }

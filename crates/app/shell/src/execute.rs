@@ -65,7 +65,9 @@ impl Session {
         let outcome = match self.fetch_page(&client, cql, &options, &mut receipts).await {
             Ok(response) if prints_lines => return self.print_explanation(&response, receipts),
             Ok(response) => {
-                let applied = response.transaction_applied();
+                let applied = response
+                    .transaction_applied()
+                    .filter(|_| is_transaction(cql));
                 self.print_pages(&client, cql, options, response.into_result(), &mut receipts)
                     .await
                     .and_then(|()| applied.map_or(Ok(()), |applied| self.print_applied(applied)))
@@ -354,6 +356,14 @@ fn explains_consistency(cql: &str) -> bool {
             .is_some_and(|word| word.eq_ignore_ascii_case(keyword))
     };
     next_is("EXPLAIN") && next_is("CONSISTENCY")
+}
+
+/// Returns whether the statement is BEGIN TRANSACTION, or EXPLAIN CONSISTENCY of one.
+fn is_transaction(cql: &str) -> bool {
+    let skipped = if explains_consistency(cql) { 2 } else { 0 };
+    words_of(cql)
+        .nth(skipped + 1)
+        .is_some_and(|word| word.eq_ignore_ascii_case("TRANSACTION"))
 }
 
 /// Returns whether the statement consists only of `keyword`.

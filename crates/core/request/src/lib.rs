@@ -204,7 +204,7 @@ pub struct Loaded {
 pub struct Response {
     /// The result.
     pub outcome: Outcome,
-    /// For `BEGIN TRANSACTION`, whether its condition held. A transaction without `IF` is always applied.
+    /// For `BEGIN TRANSACTION` and an explained LWT, whether its condition held. One without `IF` is always applied.
     pub applied: Option<bool>,
     /// Warnings for the client.
     pub warnings: Vec<String>,

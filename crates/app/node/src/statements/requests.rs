@@ -805,18 +805,9 @@ impl<W: World> Executor<W> {
                 Err(log_table::no_consistency())
             }
             Plan::ExplainConsistency(rows) => {
-                let response =
-                    Box::pin(self.rows_response(request, cached, rows, values, names)).await?;
-                let rows = explained(
-                    &response.outcome,
-                    response.receipt.as_deref(),
-                    response.applied,
-                );
-                Ok(Response {
-                    outcome: Outcome::Rows(rows),
-                    held: Reservation::default(),
-                    ..response
-                })
+                Box::pin(self.rows_response(request, cached, rows, values, names))
+                    .await
+                    .map(explained)
             }
         }
     }

@@ -8,8 +8,8 @@ use crate::context::NodeContext;
 use crate::coordinator::read_path::Reader;
 use bytes::Bytes;
 use quorate_coordinator::{Receipt, ReplicaReceipt};
-use quorate_query::{ResultSet, explanation};
-use quorate_request::Outcome;
+use quorate_query::explanation;
+use quorate_request::{Outcome, Reservation, Response};
 use quorate_types::WriteTimestamp;
 use std::sync::Arc;
 
@@ -28,25 +28,19 @@ impl<W: World> Explainer<W> {
     }
 }
 
-/// Formats the outcome and receipt of an executed statement. `applied` is set for a transaction.
-pub(super) fn explained(
-    outcome: &Outcome,
-    receipt: Option<&Receipt>,
-    applied: Option<bool>,
-) -> ResultSet {
-    let done = match outcome {
-        _ if applied == Some(false) => "a condition was not met: nothing was written".to_owned(),
+/// Replaces the result of an executed statement with a description of its outcome and receipt.
+pub(super) fn explained(response: Response) -> Response {
+    let (applied, verdict) = (response.applied, verdict_of(&response.outcome));
+    let done = match &response.outcome {
+        _ if applied.or(verdict) == Some(false) => {
+            "a condition was not met: nothing was written".to_owned()
+        }
         Outcome::Rows(rows) if applied.is_some() => format!(
             "the transaction was committed: {} rows, not shown",
             rows.encoded_rows.count + rows.rows.len()
         ),
         _ if applied.is_some() => "the transaction was committed".to_owned(),
-        Outcome::Rows(rows) if is_verdict(rows) => match rows.rows.as_slice() {
-            [row] if row.first() == Some(&Some(Bytes::from_static(&[1]))) => {
-                "the conditions were met: the write was applied".to_owned()
-            }
-            _ => "a condition was not met: nothing was written".to_owned(),
-        },
+        _ if verdict == Some(true) => "the conditions were met: the write was applied".to_owned(),
         Outcome::Rows(rows) => {
             format!(
                 "the read was executed: {} rows, not shown",
@@ -58,18 +52,28 @@ pub(super) fn explained(
         }
     };
     let mut lines = vec![("outcome", done)];
-    if let Some(receipt) = receipt {
+    if let Some(receipt) = &response.receipt {
         lines.extend(lines_of(receipt));
     } else {
         let alone = "answered from this node's local state; no replicas were contacted".to_owned();
         lines.push(("guarantee", alone));
     }
-    explanation(lines)
+    Response {
+        outcome: Outcome::Rows(explanation(lines)),
+        // Without the column `[applied]`, clients would take every LWT for applied.
+        applied: applied.or(verdict),
+        held: Reservation::default(),
+        ..response
+    }
 }
 
-fn is_verdict(rows: &ResultSet) -> bool {
-    let first = rows.columns.first();
-    first.is_some_and(|column| column.name == "[applied]")
+/// Returns the column `[applied]` of an LWT's result.
+fn verdict_of(outcome: &Outcome) -> Option<bool> {
+    let Outcome::Rows(rows) = outcome else {
+        return None;
+    };
+    let is_true = |row: &Vec<Option<Bytes>>| row.first() == Some(&Some(Bytes::from_static(&[1])));
+    (rows.columns.first()?.name == "[applied]").then(|| rows.rows.first().is_some_and(is_true))
 }
 
 fn lines_of(receipt: &Receipt) -> Vec<(&'static str, String)> {
