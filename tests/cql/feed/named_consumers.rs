@@ -194,6 +194,11 @@ fn resolved_time_follows_the_writes_before_it_and_advances_while_idle() -> anyho
         let events = printed(cluster, "shop.notes --from oldest --resolved 1").await?;
         let is_resolved = |event: &Value| event.get("type") == Some(&json!("resolved"));
         ensure!(events.iter().any(is_resolved), "{events:?}");
+
+        // A new consumer has no resolved time until its last page is acknowledged.
+        let arguments = "shop.notes --from oldest --resolved 1 --consumer search";
+        let events = printed(cluster, arguments).await?;
+        ensure!(events.last().is_some_and(is_resolved), "{events:?}");
         Ok(())
     })
 }

@@ -46,6 +46,8 @@ class Member:
         self._reader: Reader | None = None
         self._received: Page | None = None
         self._returned: tuple[str, int] | None = None
+        # The last page of these streams without its events, and the consumer's resolved time at that moment.
+        self._reported: tuple[Page, int] | None = None
         self._next_sync = self._lease_end = 0.0
         self._has_ended = False
         self._sync()
@@ -75,12 +77,16 @@ class Member:
                 page, self._received = self._received, None
                 self._returned = (page.cursor, self._reader.resolved)
                 resolved = self._assignment.resolved
+                self._reported = (replace(page, events=()), resolved)
                 return replace(page, resolved=time_of(resolved) if resolved else None)
             elif self._reader.has_ended:
                 fence = self.fence
                 self._sync_or_rejoin()
+                # Only the acknowledgement of the last page gives the consumer its resolved time.
+                if self._reported is not None and self._reported[1] < self._assignment.resolved:
+                    self._received = self._reported[0]
                 # The cluster may have assigned other streams meanwhile.
-                if self.fence == fence:
+                elif self.fence == fence:
                     self.close()
             else:
                 self._received = self._reader.poll(wait)
@@ -165,7 +171,7 @@ class Member:
         self._request.resolved = 0
         if self._reader is not None:
             self._reader.close()
-        self._reader = self._received = None
+        self._reader = self._received = self._reported = None
         if assignment.cursor:
             changes = copy.deepcopy(self._changes)
             changes.cursor = assignment.cursor

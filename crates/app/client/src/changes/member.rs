@@ -2,7 +2,7 @@
 
 use super::error::is_transient;
 use super::reader::{BACKOFF_MAX, BACKOFF_MIN, Reader, next_candidate};
-use super::{ChangeError, ChangePage, ChangeStream, Changes};
+use super::{ChangeError, ChangePage, ChangeSchema, ChangeStream, Changes};
 use crate::watch::Candidate;
 use crate::{ClientError, RequestError, proto};
 use futures_util::{StreamExt, stream};
@@ -10,6 +10,7 @@ use proto::changes_request::Start;
 use proto::consumer_start::Start as ConsumerStart;
 use proto::quorate_client::QuorateClient;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -38,6 +39,8 @@ pub struct ConsumerMember {
     pages: Option<ChangeStream>,
     /// A page that has arrived, and waits for a sync.
     received: Option<ChangePage>,
+    /// The schema and the consumer's resolved time in the last page that was returned from these streams.
+    reported: Option<(Arc<ChangeSchema>, u64)>,
     next_sync: Instant,
     lease_end: Instant,
     connection: Option<(String, QuorateClient<Channel>)>,
@@ -94,6 +97,7 @@ impl Changes {
             returned: None,
             pages: None,
             received: None,
+            reported: None,
             next_sync: Instant::now(),
             lease_end: Instant::now(),
             connection: None,
@@ -119,6 +123,7 @@ impl ConsumerMember {
                 self.sync_or_rejoin().await?;
             } else if let Some(mut page) = self.received.take() {
                 self.returned = Some((page.cursor.clone(), page.resolved.map_or(0, micros_of)));
+                self.reported = Some((Arc::clone(&page.schema), self.assignment.resolved));
                 page.resolved = (self.assignment.resolved > 0)
                     .then(|| UNIX_EPOCH + Duration::from_micros(self.assignment.resolved));
                 return Ok(Some(page));
@@ -216,10 +221,24 @@ impl ConsumerMember {
     async fn finish_streams(&mut self) -> Result<(), ChangeError> {
         let fence = self.request.fence;
         self.sync_or_rejoin().await?;
-        if self.request.fence == fence {
-            self.send_leave().await?;
-            self.has_ended = true;
+        if self.request.fence != fence {
+            return Ok(());
         }
+        // Only the acknowledgement of the last page gives the consumer its resolved time, so a further page carries it.
+        if let Some((schema, resolved)) = self.reported.take()
+            && resolved < self.assignment.resolved
+        {
+            self.received = Some(ChangePage {
+                events: Vec::new(),
+                cursor: self.request.cursor.clone(),
+                is_caught_up: true,
+                resolved: None,
+                schema,
+            });
+            return Ok(());
+        }
+        self.send_leave().await?;
+        self.has_ended = true;
         Ok(())
     }
 
@@ -285,6 +304,7 @@ impl ConsumerMember {
             &self.request.cursor
         };
         self.received = None;
+        self.reported = None;
         self.pages = (!cursor.is_empty()).then(|| {
             let reader = Reader::new(self.options.clone().resume(cursor.clone()));
             let pages = stream::try_unfold(reader, |mut reader| async move {

@@ -7,6 +7,7 @@ import io.grpc.stub.ClientCalls;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
+import java.util.Objects;
 import java.util.UUID;
 import java.util.concurrent.TimeUnit;
 import org.slf4j.Logger;
@@ -40,6 +41,8 @@ public final class Member implements Pages {
     private SyncConsumerResponse assignment = SyncConsumerResponse.getDefaultInstance();
     private Reader reader;
     private Page received;
+    // The last page of these streams, without its events.
+    private Page reported;
     private String returnedCursor;
     private long nextSync;
     private long leaseEnd;
@@ -91,15 +94,17 @@ public final class Member implements Pages {
                 Page page = received;
                 received = null;
                 returnedCursor = page.cursor();
-                Instant resolved = Decoder.timeOf(assignment.getResolved());
-                return new Page(
-                        page.events(), page.cursor(), page.caughtUp(), resolved,
-                        page.descending(), page.columnDroppedAt());
+                Instant resolved = resolved();
+                reported = copyOf(page, List.of(), resolved);
+                return copyOf(page, page.events(), resolved);
             } else if (reader.hasEnded) {
                 long fence = fence();
                 syncOrRejoin();
-                // The cluster may have assigned other streams meanwhile.
-                if (fence() == fence) {
+                if (reported != null && !Objects.equals(reported.resolved(), resolved())) {
+                    // Only the acknowledgement of the last page gives the consumer its resolved time.
+                    received = reported;
+                } else if (fence() == fence) {
+                    // Otherwise the cluster has assigned other streams meanwhile.
                     close();
                 }
             } else {
@@ -140,6 +145,14 @@ public final class Member implements Pages {
         } finally {
             link.close();
         }
+    }
+
+    private Instant resolved() {
+        return Decoder.timeOf(assignment.getResolved());
+    }
+
+    private static Page copyOf(Page page, List<Event> events, Instant resolved) {
+        return new Page(events, page.cursor(), page.caughtUp(), resolved, page.descending(), page.columnDroppedAt());
     }
 
     private void leave() {
@@ -211,6 +224,7 @@ public final class Member implements Pages {
             reader.close();
         }
         received = null;
+        reported = null;
         String cursor = response.getCursor();
         reader = cursor.isEmpty() ? null : new Reader(settings, changes.toBuilder().setCursor(cursor).build());
     }
