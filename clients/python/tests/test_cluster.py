@@ -1,5 +1,6 @@
 """The library on real nodes. The tests with faults are in tests/drivers/libraries."""
 
+import ssl
 import subprocess
 import sys
 import uuid
@@ -9,6 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
 
+import grpc
 import pytest
 from cassandra import ConsistencyLevel, InvalidRequest, OperationTimedOut
 from cassandra.auth import PlainTextAuthProvider
@@ -25,6 +27,7 @@ def test_transaction_and_lwt_report_their_condition(quorate):
     quorate.execute("CREATE TABLE t (k int PRIMARY KEY, v int) WITH transactional_mode = 'full'")
     insert = "INSERT INTO t (k, v) VALUES (1, 99) IF NOT EXISTS"
     assert [quorate.execute(insert).applied for _ in range(2)] == [True, False]
+    assert not quorate.execute(f"EXPLAIN CONSISTENCY {insert}").applied
     take = """BEGIN TRANSACTION LET a = (SELECT v FROM t WHERE k = 1); SELECT a.v;
         IF a.v >= :n THEN UPDATE t SET v -= :n WHERE k = 1; END IF COMMIT TRANSACTION"""
     refused = quorate.execute(take, {"n": 100}, receipt=True)
@@ -155,16 +158,46 @@ def test_named_consumer_resumes_after_its_acknowledged_position(quorate):
         assert change.partition.rows[0].before.row == before
 
 
+def test_member_ends_with_the_consumers_resolved_time(quorate):
+    quorate.execute("CREATE TABLE t (k int PRIMARY KEY) WITH cdc = true")
+    quorate.execute("INSERT INTO t (k) VALUES (1)")
+    options = {"start": "oldest", "stop_at_end": True, "resolved_every": 1}
+    pages = list(quorate.join(quorate.driver.keyspace, "t", "search", **options))
+    assert sum(isinstance(event, Change) for page in pages for event in page.events) == 1
+    assert pages[-1].resolved is not None
+
+
+def check_feed(client):
+    client.execute("CREATE KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}")
+    client.execute("CREATE TABLE k.t (k int PRIMARY KEY) WITH cdc = true")
+    client.execute("INSERT INTO k.t (k) VALUES (1)")
+    assert len(changes(client.changes("k", "t", start="oldest", stop_at_end=True))) == 1
+
+
+def test_statements_and_feeds_use_tls(pytestconfig, tmp_path):
+    settings = dict(line.split("=", 1) for line in pytestconfig.getini("quorate_settings"))
+    key, certificate = tmp_path / "key.pem", tmp_path / "certificate.pem"
+    request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=node", "-keyout", key]
+    request += ["-addext", f"subjectAltName=IP:{settings.get('listen_address', '127.0.0.1')}", "-out", certificate]
+    subprocess.run(request, check=True, capture_output=True)
+    settings |= {"client_tls_certificate": certificate, "client_tls_key": key}
+    options = {
+        "cluster_options": {"ssl_context": ssl.create_default_context(cafile=certificate)},
+        "grpc_credentials": grpc.ssl_channel_credentials(certificate.read_bytes()),
+    }
+    with TemporaryCluster(1, settings=settings) as cluster, cluster.connect(**options) as client:
+        check_feed(client)
+        with pytest.raises(ValueError, match="grpc_credentials"):
+            Client(client.driver).changes("k", "t")
+
+
 def test_feed_logs_in_with_the_drivers_password(pytestconfig, monkeypatch):
     monkeypatch.setenv("QUORATE_INITIAL_SUPERUSER_PASSWORD", "correct horse")
     settings = dict(line.split("=", 1) for line in pytestconfig.getini("quorate_settings"))
     settings |= {"authentication": "true", "initial_superuser": "ada"}
     login = {"auth_provider": PlainTextAuthProvider("ada", "correct horse")}
     with TemporaryCluster(1, settings=settings) as cluster, cluster.connect(cluster_options=login) as client:
-        client.execute("CREATE KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}")
-        client.execute("CREATE TABLE k.t (k int PRIMARY KEY) WITH cdc = true")
-        client.execute("INSERT INTO k.t (k) VALUES (1)")
-        assert len(changes(client.changes("k", "t", start="oldest", stop_at_end=True))) == 1
+        check_feed(client)
         unknown = Client(client.driver, grpc_addresses=[cluster.nodes[0].grpc], authorization=lambda: "Basic eDp5")
         with pytest.raises(FeedError) as caught:
             unknown.changes("k", "t")

@@ -31,7 +31,13 @@ public final class Request {
         this.executor = executor;
         this.session = session;
         Executor.Prepared prepared = executor.prepare(cql);
-        statement = prepared.statement().bind(values);
+        try {
+            statement = prepared.statement().bind(values);
+        } catch (ClassCastException cause) {
+            // The driver reports other mismatches itself, but casts a marker's type for a collection.
+            throw new IllegalArgumentException(
+                    "a collection was given for a marker of another type; values are bound by position", cause);
+        }
         mode = prepared.mode();
     }
 

@@ -2,6 +2,7 @@ package quorate.cql;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertNotSame;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -50,6 +51,7 @@ class ClusterTest {
         db.execute("CREATE TABLE t (k int PRIMARY KEY, v int) WITH transactional_mode = 'full'");
         assertTrue(db.execute("INSERT INTO t (k, v) VALUES (1, 99) IF NOT EXISTS").applied());
         assertFalse(db.execute("INSERT INTO t (k, v) VALUES (1, 99) IF NOT EXISTS").applied());
+        assertFalse(db.execute("EXPLAIN CONSISTENCY INSERT INTO t (k, v) VALUES (1, 99) IF NOT EXISTS").applied());
         String take = "BEGIN TRANSACTION LET a = (SELECT v FROM t WHERE k = 1); SELECT a.v; "
                 + "IF a.v >= ? THEN UPDATE t SET v -= ? WHERE k = 1; END IF COMMIT TRANSACTION";
         Result refused = db.request(take, 100, 100).withReceipt().execute();
@@ -148,6 +150,7 @@ class ClusterTest {
         for (String cql : List.of("SELEC", "INSERT INTO t (k, v) VALUES (1, 0)")) {
             assertEquals(Outcome.FAILED, assertThrows(RequestException.class, () -> db.execute(cql)).outcome());
         }
+        assertThrows(IllegalArgumentException.class, () -> db.execute("SELECT v FROM t WHERE k = :k", Map.of("k", 1)));
         assertThrows(IllegalArgumentException.class, () -> db.settle("0x00; DROP TABLE t"));
         assertEquals(Outcome.INDETERMINATE, assertThrows(RequestException.class, () -> db.settle("0x00")).outcome());
         assertEquals(FeedException.Reason.NO_FEED, assertThrows(FeedException.class, () -> feed(db).open()).reason());
@@ -180,5 +183,16 @@ class ClusterTest {
         assertNull(onlyChange(feed(db).join("search")).rows().get(0).before().row());
         db.execute("INSERT INTO t (k, v) VALUES (1, 2)");
         assertEquals(Map.of("k", 1, "v", 1), onlyChange(feed(db).join("search")).rows().get(0).before().row());
+    }
+
+    @Test
+    void memberEndsWithTheConsumersResolvedTime(Quorate db) {
+        db.execute("CREATE TABLE t (k int PRIMARY KEY) WITH cdc = true");
+        db.execute("INSERT INTO t (k) VALUES (1)");
+        List<Page> pages = new ArrayList<>();
+        feed(db).resolvedEvery(Duration.ofSeconds(1)).join("search").forEach(pages::add);
+        var events = pages.stream().flatMap(page -> page.events().stream());
+        assertEquals(1, events.filter(Event.Change.class::isInstance).count());
+        assertNotNull(pages.getLast().resolved());
     }
 }
