@@ -9,8 +9,12 @@ use crate::movement::host_id;
 use anyhow::ensure;
 use quorate_client::proto::Consistency::{All, One, Quorum};
 use quorate_tests::native::{Native, statement};
-use quorate_tests::{Cluster, ReplyGate, Setup, fails_with, integer, rows_of, until, with_cluster};
+use quorate_tests::{
+    Cluster, ReplyGate, Setup, fails_with, integer, paths_below, rows_of, until, with_cluster,
+};
 use quorate_types::ConsistencyLevel;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 const DROP: &str = "DROP TABLE IF EXISTS shop.stock";
 const SET_MODE: &str = "ALTER TABLE shop.stock WITH transactional_mode = 'mixed_reads'";
@@ -203,6 +207,81 @@ fn undrop_keeps_the_rows_of_a_node_that_was_behind() -> anyhow::Result<()> {
             }
             wait_until_caught_up(cluster).await?;
             expect_rows_at_all(cluster, ROWS.into()).await
+        })?;
+    }
+    Ok(())
+}
+
+/// Restores the table while node 3, whose snapshot has the only copy of the rows, is stopped. Returns the directory of
+/// its snapshots.
+async fn undrop_without_snapshot_of_third(cluster: &mut Cluster) -> anyhow::Result<PathBuf> {
+    strand_rows(cluster).await?;
+    change(cluster, DROP).await?;
+    cluster.start(3)?;
+    cluster.wait_until_ready().await?;
+    until("node 3 has taken the snapshot", WAIT, async || {
+        let snapshots = cluster.data_directory(3)?.join("snapshots");
+        ensure!(!sst_files(&snapshots).is_empty());
+        Ok(())
+    })
+    .await?;
+    cluster.stop(3).await?;
+    cluster.wait_until_ready().await?;
+    undrop(cluster).await?;
+    Ok(cluster.data_directory(3)?.join("snapshots"))
+}
+
+fn sst_files(directory: &Path) -> Vec<PathBuf> {
+    let mut paths = paths_below(directory);
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "sst"));
+    paths
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn undrop_keeps_the_rows_of_a_snapshot_that_is_unreadable_for_a_while() -> anyhow::Result<()> {
+    with_cluster(without_hints(3), async |cluster| {
+        let files = sst_files(&undrop_without_snapshot_of_third(cluster).await?);
+        // Permissions do not stop root, but a directory cannot be linked.
+        for file in &files {
+            fs::rename(file, file.with_extension("away"))?;
+            fs::create_dir(file)?;
+        }
+        cluster.start(3)?;
+        until("node 3 has failed to load its part", WAIT, async || {
+            ensure!(cluster.log(3)?.contains("shop.stock yet: failed to"));
+            Ok(())
+        })
+        .await?;
+        for file in &files {
+            fs::remove_dir(file)?;
+            fs::rename(file.with_extension("away"), file)?;
+        }
+        wait_until_caught_up(cluster).await?;
+        expect_rows_at_all(cluster, ROWS.into()).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn undrop_reports_the_loss_of_a_deleted_or_corrupt_snapshot() -> anyhow::Result<()> {
+    for is_deleted in [true, false] {
+        with_cluster(without_hints(3), async |cluster| {
+            let snapshots = undrop_without_snapshot_of_third(cluster).await?;
+            if is_deleted {
+                fs::remove_dir_all(snapshots)?;
+            } else {
+                for file in sst_files(&snapshots) {
+                    fs::write(&file, vec![0; fs::read(&file)?.len()])?;
+                }
+            }
+            cluster.start(3)?;
+            cluster.wait_until_ready().await?;
+            wait_until_caught_up(cluster).await?;
+            let verify = ["verify", "shop", "--repair", "--output", "json"];
+            let report = cluster.admin(1, &verify).await?;
+            ensure!(report.contains(r#""replica_lost_data":true"#), "{report}");
+            Ok(())
         })?;
     }
     Ok(())

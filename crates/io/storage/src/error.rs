@@ -46,6 +46,18 @@ pub(crate) fn rocksdb(action: &str, source: &rocksdb::Error) -> EngineError {
     }
 }
 
+/// Converts RocksDB's failure to read an export. The result is `Io` only if the files may be intact.
+pub(crate) fn of_export(message: String, source: &rocksdb::Error) -> EngineError {
+    let text = source.as_ref();
+    if EIO_TEXTS.iter().any(|eio| text.contains(eio)) {
+        EngineError::DiskFault(message)
+    } else if source.kind() == rocksdb::ErrorKind::IOError && !text.contains("No such file") {
+        EngineError::Io(message)
+    } else {
+        EngineError::CorruptStore(message)
+    }
+}
+
 /// Converts the error of a commit log append.
 pub(crate) fn of_append(error: &LogError) -> EngineError {
     match error {

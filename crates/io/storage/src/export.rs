@@ -84,13 +84,13 @@ pub(crate) fn open_copy(
         }
     }
     let original = directory.to_string_lossy();
-    let unreadable =
-        |why: &str| EngineError::Io(format!("failed to read the snapshot in {original}: {why}"));
+    let describe = |why: &str| format!("failed to read the snapshot in {original}: {why}");
     let failed = |error: rocksdb::Error| {
         if error::is_disk_full(&error) {
             return EngineError::DiskFull(error.into_string());
         }
-        unreadable(&error.as_ref().replace(&*copy.to_string_lossy(), &original))
+        let message = describe(&error.as_ref().replace(&*copy.to_string_lossy(), &original));
+        error::of_export(message, &error)
     };
     let families =
         ["default", FAMILY].map(|name| ColumnFamilyDescriptor::new(name, export_options(key)));
@@ -98,7 +98,8 @@ pub(crate) fn open_copy(
     // RocksDB treats a truncated MANIFEST as an interrupted write, and opens an earlier state.
     let files = db.live_files().map_err(failed)?;
     if files.iter().map(|file| file.size as u64).sum::<u64>() != bytes {
-        return Err(unreadable("its MANIFEST file is incomplete"));
+        let message = describe("its MANIFEST file is incomplete");
+        return Err(EngineError::CorruptStore(message));
     }
     if reads_all {
         db.verify_checksum().map_err(failed)?;

@@ -84,6 +84,22 @@ impl LossStore {
         }
     }
 
+    /// Records in memory that the nodes in `lost` no longer have their rows of a range, whose replicas are `set`.
+    pub(crate) fn record_lost_copies(
+        &self,
+        metadata: &Metadata,
+        table: TableId,
+        range: TokenRange,
+        set: &ReplicaSet,
+        lost: &BTreeSet<HostId>,
+    ) {
+        if let Some(node) = member_of_lost_quorum(set, lost) {
+            self.record(metadata, table, range, node);
+        } else if lost.iter().any(|host| set.is_natural(*host)) {
+            self.record_replica_loss(metadata, table, set);
+        }
+    }
+
     /// Makes the changes durable.
     pub(crate) async fn persist<W: World>(&self, world: &W) -> Result<(), BlobError> {
         let mut stored = self.stored.lock().await;
@@ -123,11 +139,7 @@ impl LossStore {
             .flat_map(|keyspace| keyspace.tables.values())
         {
             for (range, set) in metadata.ranges_of(table) {
-                if let Some(node) = member_of_lost_quorum(&set, &removed) {
-                    self.record(metadata, table.id, range, node);
-                } else if removed.iter().any(|host| set.is_natural(*host)) {
-                    self.record_replica_loss(metadata, table.id, &set);
-                }
+                self.record_lost_copies(metadata, table.id, range, &set, &removed);
             }
         }
         self.persist(world).await

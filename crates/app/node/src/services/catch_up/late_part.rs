@@ -5,6 +5,7 @@
 
 use super::waiting_for;
 use crate::World;
+use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::services::repair::session::RangeComparer;
 use crate::services::views::ViewService;
@@ -15,7 +16,8 @@ use quorate_engine::EngineError;
 use quorate_engine::prelude::*;
 use quorate_repair::PAGE_TIMEOUT;
 use quorate_repair::ceiling::lower_to_ceiling;
-use quorate_types::{Deadline, Epoch, HostId, TableId, TokenRange};
+use quorate_types::{Deadline, Epoch, FailureReason, HostId, TableId, TokenRange};
+use std::collections::BTreeSet;
 
 /// The limits of a page, whose partitions are written concurrently.
 const PAGE_BYTES: u32 = 256 << 10;
@@ -36,27 +38,24 @@ pub(super) async fn load<W: World>(
         .backups
         .snapshot_catalog(part.snapshot)
         .map_err(PeerFailure::corrupt)?;
+    let mut ranges = Vec::new();
+    for range in catalog.topology().late_ranges(part.source, context.me()) {
+        ranges.extend(metadata.placements.parts_of(range));
+    }
     let imported =
         context
             .engine()
             .import_snapshot(part.snapshot, part.source, (part.copy, part.published));
     match imported.await {
         Ok(true) => {}
-        Ok(false) => return Ok(()),
+        Ok(false) => return give_up(context, table, &ranges, "its files were deleted").await,
         Err(
             error @ (EngineError::Corrupt { .. }
             | EngineError::CorruptStore(_)
-            | EngineError::DiskFault(_)
-            | EngineError::Io(_)),
-        ) => {
-            warn_unreadable(table, &error);
-            return Ok(());
-        }
+            | EngineError::DiskFault(_)),
+        ) => return give_up(context, table, &ranges, &error.to_string()).await,
+        // After any other error, such as a lack of file descriptors, the files may be intact.
         Err(error) => return Err(error.into()),
-    }
-    let mut ranges = Vec::new();
-    for range in catalog.topology().late_ranges(part.source, context.me()) {
-        ranges.extend(metadata.placements.parts_of(range));
     }
     let saved_ceiling = catalog.participants().ceiling_for(part.source, Epoch::NONE);
     for range in ranges {
@@ -68,8 +67,26 @@ pub(super) async fn load<W: World>(
     Ok(comparer.replica().sync_log().await?)
 }
 
-fn warn_unreadable(table: TableId, error: &EngineError) {
-    tracing::warn!(%table, %error, "failed to read this node's part of a restored snapshot; rows that no other replica had are lost");
+/// Records for `quorate admin verify` that these ranges of the part are lost.
+async fn give_up<W: World>(
+    context: &NodeContext<W>,
+    table: TableId,
+    ranges: &[TokenRange],
+    cause: &str,
+) -> Result<(), PeerFailure> {
+    if ranges.is_empty() {
+        return Ok(());
+    }
+    tracing::warn!(%table, cause, "failed to read this node's part of a restored snapshot; rows that no other replica had are lost");
+    let (metadata, losses) = (context.current_metadata(), &context.loss_store);
+    let me = BTreeSet::from([context.me()]);
+    for range in ranges {
+        if let Some(set) = metadata.replicas_in(table, range.end()) {
+            losses.record_lost_copies(&metadata, table, *range, &set, &me);
+        }
+    }
+    let persisted = losses.persist(&context.world).await;
+    persisted.map_err(|error| PeerFailure::new(FailureReason::Unknown, &error.to_string()))
 }
 
 /// Returns the nodes to which the rows of a range are written.
@@ -125,7 +142,7 @@ async fn copy_range<W: World>(
         let read_at = context.clock.expiry_time();
         let page = match context.engine().read(command.clone()).await {
             Err(error @ EngineError::Corrupt { .. }) => {
-                warn_unreadable(table, &error);
+                give_up(context, table, &[range], &error.to_string()).await?;
                 return Ok(has_sent);
             }
             page => page?,
