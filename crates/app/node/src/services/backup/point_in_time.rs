@@ -184,19 +184,19 @@ impl<W: World> PointInTime<W> {
                 manifest.header.datacenters.join(", ")
             )));
         }
-        self.status.flush_nodes(name, at_secs).await;
         let scope = Selection::of_text(&manifest.header.scope);
         let selection = if scope.covers(selection) {
             selection
         } else {
             &scope
         };
-        // The uploads may have begun timelines that an earlier handle does not know.
-        let repository = self.repositories.open(name).await?;
-        let found = ArchiveReader::new(&repository)
-            .in_datacenters(datacenters)
-            .continuation(manifest, selection, at_secs)
-            .await?;
+        let read = || async move {
+            // The uploads may have begun timelines that an earlier handle does not know.
+            let repository = self.repositories.open(name).await?;
+            let mut reader = ArchiveReader::new(&repository).in_datacenters(datacenters);
+            Ok::<_, BackupError>(reader.continuation(manifest, selection, at_secs).await?)
+        };
+        let found = self.status.read_flushed(name, at_secs, read).await?;
         let known = found.catalog.nodes.datacenters();
         if let Some(unknown) = datacenters.iter().find(|name| !known.contains(*name)) {
             return Err(BackupError::invalid(format!(

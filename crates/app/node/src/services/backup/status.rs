@@ -14,11 +14,14 @@ use quorate_internode::{BackupStatus, PeerReply, PeerRequest};
 use quorate_types::sync::lock;
 use quorate_types::{Deadline, Epoch, HostId, Monotonic, ProtocolBug, TableId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The timeout for a peer's status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most flushes for one command. A node that restarts all the time would otherwise hold it up forever.
+const FLUSHES_MAX: u32 = 8;
 
 /// A snapshot and its presence on the nodes.
 #[derive(Debug, Clone)]
@@ -426,15 +429,32 @@ impl<W: World> StatusService<W> {
 
     /// Has all nodes upload their log up to a time, if the repository has the archive.
     pub(super) async fn flush_nodes(&self, repository: &str, until_secs: u32) {
-        let metadata = self.context.current_metadata();
-        if metadata.backups.archive_in(repository).is_some() {
+        self.read_flushed(repository, until_secs, || ready(()))
+            .await;
+    }
+
+    /// Returns the result of `read` after [`Self::flush_nodes`]. If a restarted node has begun its run meanwhile, both are
+    /// repeated, because the others must confirm their uploads on that timeline.
+    pub(super) async fn read_flushed<F: Future>(
+        &self,
+        repository: &str,
+        until_secs: u32,
+        read: impl Fn() -> F,
+    ) -> F::Output {
+        let mut flushes = 0;
+        loop {
+            let metadata = self.context.current_metadata();
+            if metadata.backups.archive_in(repository).is_none() {
+                return read().await;
+            }
             self.ask_nodes_to_archive(&metadata, until_secs).await;
-            // If a restarted node has begun its run meanwhile, the others must confirm their uploads on that timeline.
-            let later = self.context.current_metadata();
-            if later.lineage.last_run() != metadata.lineage.last_run()
-                && !ProtocolBug::FlushArchiveOnce.is_injected()
+            flushes += 1;
+            let result = read().await;
+            if self.context.current_metadata().lineage.last_run() == metadata.lineage.last_run()
+                || flushes == FLUSHES_MAX
+                || ProtocolBug::FlushArchiveOnce.is_injected()
             {
-                self.ask_nodes_to_archive(&later, until_secs).await;
+                return result;
             }
         }
     }
