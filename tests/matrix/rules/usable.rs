@@ -31,7 +31,7 @@ pub(super) fn check(history: &History, violations: &mut Vec<Violation>) {
     for failure in &strain.bystander {
         let breach = if failure.is_overloaded() {
             Breach::Starved
-        } else if is_unexplained(failure) {
+        } else if failure.is_server_error() {
             Breach::ServerError
         } else {
             Breach::Delayed
@@ -47,7 +47,7 @@ fn judge(
     failure: &Failure,
 ) -> Option<Breach> {
     let is_invalid = history.profile.is_refused;
-    if is_unexplained(failure) {
+    if failure.is_server_error() {
         Some(Breach::ServerError)
     } else if !strain.is_large_write {
         // The request is small, so only stored data can have made a valid one fail.
@@ -60,14 +60,6 @@ fn judge(
         let names_limit = errors_of_writes().any(|text| failure.message.contains(text));
         (!failure.is_refusal() || !names_limit).then_some(Breach::LimitUnnamed)
     }
-}
-
-/// Returns whether an error is `ServerError`, other than that of a metadata log that was too slow.
-pub(super) fn is_unexplained(failure: &Failure) -> bool {
-    let is_of_log = ["has no majority", "timed out in the metadata log"]
-        .iter()
-        .any(|text| failure.message.contains(text));
-    failure.is_server_error() && !is_of_log
 }
 
 /// Returns the identifying parts of the messages that the manual lists for the limits of writes.
@@ -130,7 +122,6 @@ mod tests {
         assert_eq!(of(0x1300, "READ_TOO_MANY_TOMBSTONES"), [Breach::Unusable]);
         assert_eq!(of(0, "read 105000 tombstones"), [Breach::ServerError]);
         assert_eq!(of(0x1100, "Operation timed out"), []);
-        assert_eq!(of(0, "the metadata log has no majority"), []);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Rule 5: every error names its cause. `diagnosis.rs` checks the other half of the rule, that `doctor` names the
 //! condition.
 
-use super::usable::is_unexplained;
 use super::{Breach, Violation};
 use crate::history::History;
 use crate::outcome::Failure;
@@ -10,7 +9,7 @@ pub(super) fn check(history: &History, violations: &mut Vec<Violation>) {
     let exchanges = history.exchanges.iter();
     for failure in exchanges.filter_map(|exchange| exchange.reply.failure.as_ref()) {
         // Under an extreme shape, rule 3 reports a `ServerError`.
-        let is_internal = history.strain.is_none() && is_unexplained(failure);
+        let is_internal = history.strain.is_none() && failure.is_server_error();
         if is_internal || lacks_reason(failure) {
             violations.push(Breach::CauseUnnamed.because(format!("{:.300}", failure.message)));
         }

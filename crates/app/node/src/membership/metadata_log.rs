@@ -175,6 +175,7 @@ impl From<CommitError> for RequestError {
             // This is the one kind of error that is definite, temporary, and shown with its message by every driver.
             CommitError::Drain(DrainError::TimedOut)
             | CommitError::Unconfirmed(_)
+            | CommitError::Forked(_)
             | CommitError::NoMajority {
                 is_proposed: false, ..
             } => Self::Overloaded(error.to_string()),

@@ -34,8 +34,16 @@ pub(crate) fn change_failure(error: CommitError, recorder: &Recorder) -> Request
             is_proposed: true,
             ..
         } => (answered, needed),
-        CommitError::Overtaken => (0, 1),
-        _ => return error.into(),
+        CommitError::Overtaken
+        | CommitError::Disk(_)
+        | CommitError::Entry(_)
+        | CommitError::Disagreement(_)
+        | CommitError::Silent { .. } => (0, 1),
+        CommitError::Refused(_)
+        | CommitError::NoMajority { .. }
+        | CommitError::Unconfirmed(_)
+        | CommitError::Drain(_)
+        | CommitError::Forked(_) => return error.into(),
     };
     recorder.explain(&format!("Cause: {error}."));
     RequestError::WriteTimeout {
@@ -346,7 +354,8 @@ mod tests {
 
     #[test]
     fn change_that_may_still_be_committed_times_out_with_its_cause() {
-        for cause in [CommitError::Overtaken, no_majority(true)] {
+        let disk = CommitError::Disk(crate::LogWriteError::ShuttingDown);
+        for cause in [CommitError::Overtaken, no_majority(true), disk] {
             let recorder = Recorder::enabled();
             let error = change_failure(cause.clone(), &recorder);
             assert_eq!(error.name(), "WriteTimeout");
@@ -354,7 +363,9 @@ mod tests {
             let explanation = recorder.take().explanation.unwrap().text;
             assert!(explanation.contains(&cause.to_string()), "{explanation}");
         }
-        let error = change_failure(no_majority(false), &Recorder::enabled());
-        assert!(matches!(error, RequestError::Overloaded(_)), "{error:?}");
+        for cause in [no_majority(false), CommitError::Forked(String::new())] {
+            let error = change_failure(cause, &Recorder::enabled());
+            assert!(matches!(error, RequestError::Overloaded(_)), "{error:?}");
+        }
     }
 }

@@ -29,6 +29,7 @@ fn commit_failure(error: CommitError, consequence: &str) -> RequestError {
     match error {
         CommitError::Refused(_)
         | CommitError::Unconfirmed(_)
+        | CommitError::Forked(_)
         | CommitError::NoMajority {
             is_proposed: false, ..
         } => error.into(),
