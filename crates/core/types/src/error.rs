@@ -331,6 +331,10 @@ fn conditional_timeout(
         }
         .to_owned();
     }
+    if is_applied && received >= block_for {
+        return "The write is applied, but it could not be confirmed in time, for example because of a TRUNCATE"
+            .to_owned();
+    }
     if is_applied {
         return format!(
             "The write is applied, but only {received} of the {block_for} required replicas acknowledged it in time"
@@ -407,7 +411,7 @@ mod tests {
     /// `docs/reference/compatibility.md` promises these phrases, because programs match them.
     #[test]
     fn conditional_errors_keep_their_promised_phrases() {
-        for (received, block_for) in [(0, 0), (1, 0), (1, 2)] {
+        for (received, block_for) in [(0, 0), (1, 0), (1, 2), (2, 2)] {
             for is_applied in [false, true] {
                 let message = conditional_timeout(received, block_for, 0, is_applied);
                 assert_eq!(message.contains("is applied"), is_applied, "{message}");
