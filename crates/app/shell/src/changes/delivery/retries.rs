@@ -87,14 +87,19 @@ impl<'a> Retries<'a> {
         if self.progress.get().records > earlier_records {
             self.backoff = BACKOFF_MIN;
         }
-        if self.time_left() <= self.backoff {
+        if self.time_left() <= BACKOFF_MIN {
             return Err(SinkError::Unavailable(format!(
                 "the sink has been unavailable for {} s, and the next run resumes after its last page: {}",
                 self.progress.get().at.elapsed().as_secs(),
                 self.last_error.as_deref().unwrap_or("it did not answer")
             )));
         }
-        sleep(self.backoff).await;
+        // The last attempt begins just before the limit.
+        sleep(
+            self.backoff
+                .min(self.time_left().saturating_sub(BACKOFF_MIN)),
+        )
+        .await;
         self.backoff = BACKOFF_MAX.min(2 * self.backoff);
         Ok(None)
     }
@@ -123,7 +128,7 @@ mod tests {
             }
         };
         assert!(error.to_string().ends_with(": down"), "{error}");
-        assert!(started_at.elapsed() + BACKOFF_MAX >= LIMIT && started_at.elapsed() <= LIMIT);
+        assert!(started_at.elapsed() + BACKOFF_MIN >= LIMIT && started_at.elapsed() <= LIMIT);
         assert!(metrics.count(Counter::Failures) > 10);
     }
 
