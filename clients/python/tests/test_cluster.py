@@ -81,6 +81,11 @@ def test_bad_requests_fail_without_retries(quorate):
         with pytest.raises(RequestError, match=text) as caught:
             quorate.execute(cql)
         assert caught.value.outcome is Outcome.FAILED
+    with pytest.raises(TypeError, match="UUID"):
+        quorate.execute("SELECT v FROM t", key=str(new_key()))
+    for option in ("columns", "streams"):
+        with pytest.raises(TypeError, match=option):
+            quorate.changes(quorate.driver.keyspace, "t", **{option: "0"})
     with pytest.raises(ValueError, match="ticket"):
         quorate.settle("0x00; DROP TABLE t")
     with pytest.raises(RequestError, match="Invalid") as caught:

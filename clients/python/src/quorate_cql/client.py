@@ -96,6 +96,8 @@ class _Statements:
         Transactions, LWTs and counter updates get an idempotency key, unless `key` gives one. Another write is
         repeated after an unknown outcome only if it is `idempotent`. Raises `RequestError`.
         """
+        if not isinstance(key, uuid.UUID | None):
+            raise TypeError("key must be a UUID from new_key(); convert a stored one with uuid.UUID(text)")
         client = self._client
         prepared, mode, _ = client._prepare(cql)
         statement = _Statement(prepared, retry_policy=FallthroughRetryPolicy()).bind(values)
@@ -205,6 +207,8 @@ class Client(_Statements):
         **options: Unpack[FeedOptions],
     ) -> Feed:
         """Opens a table's change feed at `cursor`, or else at `start`. Raises `FeedError`."""
+        if isinstance(streams, str):
+            raise TypeError("streams must be a list of numbers, not a string")
         request = changes_request(keyspace, table, start, cursor, **options)
         request.streams.extend(streams)
         return Feed(Reader(self._endpoints(heartbeat_timeout), request))

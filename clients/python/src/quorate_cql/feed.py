@@ -37,6 +37,8 @@ def changes_request(
     stop_at_end: bool = False,
     resolved_every: int = 0,
 ) -> Any:
+    if isinstance(columns, str):
+        raise TypeError("columns must be a list of names, not a string")
     request = message("ChangesRequest")(
         keyspace=keyspace,
         table=table,
