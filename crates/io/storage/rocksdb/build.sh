@@ -187,8 +187,8 @@ read_recipe() {
         if [[ $QUORATE_ROCKSDB_PGO == generate:* ]]; then
             flags+=(-fprofile-generate)
         else
-            # Threads race on the counters. Code that was not run is optimized as usual.
-            flags+=(-fprofile-use -fprofile-correction -fprofile-partial-training)
+            # Threads race on the counters. Code that was not run is optimized for size.
+            flags+=(-fprofile-use -fprofile-correction)
             # The library is removed together with its profiles.
             cache=$profiles
         fi
