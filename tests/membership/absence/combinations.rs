@@ -13,8 +13,9 @@ use quorate_tests::{
     Cluster, ReplyGate, Setup, fails_with, integer, paths_below, rows_of, until, with_cluster,
 };
 use quorate_types::ConsistencyLevel;
-use std::fs;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 const DROP: &str = "DROP TABLE IF EXISTS shop.stock";
 const SET_MODE: &str = "ALTER TABLE shop.stock WITH transactional_mode = 'mixed_reads'";
@@ -265,16 +266,22 @@ fn undrop_keeps_the_rows_of_a_snapshot_that_is_unreadable_for_a_while() -> anyho
 #[test]
 #[ignore = "release tier: process"]
 fn undrop_reports_the_loss_of_a_deleted_or_corrupt_snapshot() -> anyhow::Result<()> {
-    for is_deleted in [true, false] {
+    let damages: [fn(&Path) -> io::Result<()>; 3] = [
+        |snapshots| fs::remove_dir_all(snapshots),
+        // The manifest, which lists the export, remains.
+        |snapshots| {
+            let files = sst_files(snapshots);
+            let exports: BTreeSet<_> = files.iter().filter_map(|file| file.parent()).collect();
+            exports.into_iter().try_for_each(fs::remove_dir_all)
+        },
+        |snapshots| {
+            let zero = |file: &PathBuf| fs::write(file, vec![0; fs::read(file)?.len()]);
+            sst_files(snapshots).iter().try_for_each(zero)
+        },
+    ];
+    for damage in damages {
         with_cluster(without_hints(3), async |cluster| {
-            let snapshots = undrop_without_snapshot_of_third(cluster).await?;
-            if is_deleted {
-                fs::remove_dir_all(snapshots)?;
-            } else {
-                for file in sst_files(&snapshots) {
-                    fs::write(&file, vec![0; fs::read(&file)?.len()])?;
-                }
-            }
+            damage(&undrop_without_snapshot_of_third(cluster).await?)?;
             cluster.start(3)?;
             cluster.wait_until_ready().await?;
             wait_until_caught_up(cluster).await?;

@@ -74,6 +74,11 @@ pub(crate) fn open_copy(
     reads_all: bool,
     key: Option<&NodeKey>,
 ) -> Result<DB, EngineError> {
+    let original = directory.to_string_lossy();
+    let describe = |why: &str| format!("failed to read the snapshot in {original}: {why}");
+    if matches!(directory.try_exists(), Ok(false)) {
+        return Err(EngineError::CorruptStore(describe("it does not exist")));
+    }
     let copy = scratch.join("copy");
     fs::create_dir(&copy).map_err(|error| error::io("create", &copy, &error))?;
     for name in file_names(directory)? {
@@ -83,8 +88,6 @@ pub(crate) fn open_copy(
             fs::copy(&from, &to).map_err(|error| error::io("copy", &from, &error))?;
         }
     }
-    let original = directory.to_string_lossy();
-    let describe = |why: &str| format!("failed to read the snapshot in {original}: {why}");
     let failed = |error: rocksdb::Error| {
         if error::is_disk_full(&error) {
             return EngineError::DiskFull(error.into_string());

@@ -83,6 +83,8 @@ async fn give_up<W: World>(
     for range in ranges {
         if let Some(set) = metadata.replicas_in(table, range.end()) {
             losses.record_lost_copies(&metadata, table, *range, &set, &me);
+            // This also covers a range that the node had yet to hand over.
+            losses.record_replica_loss(&metadata, table, &set);
         }
     }
     let persisted = losses.persist(&context.world).await;
