@@ -195,10 +195,13 @@ fn resolved_time_follows_the_writes_before_it_and_advances_while_idle() -> anyho
         let is_resolved = |event: &Value| event.get("type") == Some(&json!("resolved"));
         ensure!(events.iter().any(is_resolved), "{events:?}");
 
-        // A new consumer has no resolved time until its last page is acknowledged.
-        let arguments = "shop.notes --from oldest --resolved 1 --consumer search";
-        let events = printed(cluster, arguments).await?;
-        ensure!(events.last().is_some_and(is_resolved), "{events:?}");
+        // A consumer's resolved time advances only when its last page is acknowledged, and sooner than the interval.
+        for k in 20..22 {
+            add_note(&client, k, 0, "a").await?;
+            let arguments = "shop.notes --from oldest --resolved 60 --consumer search";
+            let events = printed(cluster, arguments).await?;
+            ensure!(events.last().is_some_and(is_resolved), "{events:?}");
+        }
         Ok(())
     })
 }

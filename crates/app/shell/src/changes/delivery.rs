@@ -60,7 +60,7 @@ impl<'a> Pipeline<'a> {
             destination,
             stops,
             metrics,
-            resolved_times: ResolvedTimes::new(args.resolved),
+            resolved_times: ResolvedTimes::new(args),
             cursor: String::new(),
         })
     }

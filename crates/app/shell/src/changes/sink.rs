@@ -47,7 +47,7 @@ impl Sink {
             is_regular_file: metadata.is_file(),
             prints_cursors: args.print_cursors,
             stores_position: cursor_file.is_some() || args.consumer.is_some(),
-            resolved_times: ResolvedTimes::new(args.resolved),
+            resolved_times: ResolvedTimes::new(args),
             cursor_file,
             lines: Lines::new(args.rows),
         })
