@@ -7,7 +7,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo dev tour server test test-programs test-optimized other-targets test-release qualify check build kafka optimized install package image arm64 dist kubernetes upgrade endurance style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
+.PHONY: help demo dev tour server test test-programs test-optimized other-targets test-release qualify check build kafka optimized install package image arm64 dist kubernetes upgrade endurance long-run style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
 IN_MIRROR := scripts/mirror.sh
@@ -87,6 +87,11 @@ upgrade: ## rolling upgrades from earlier releases, and back
 endurance: build setup-test ## ten minutes of load on three nodes of 512 MiB each (root)
 	@$(IN_MIRROR) bash -c 'QUORATE_BIN=$(DIST)/quorate QUORATE_LOAD_SECONDS=600 exec \
 		cargo test --workspace --test limits three_nodes_of_512 -- --include-ignored --nocapture'
+
+long-run: ## 90 minutes of all workloads through an upgrade and faults, or MINUTES=20; QUORATE_BIN skips the build
+	@$(call accept,MINUTES PGO)scripts/setup.sh test
+	@$(IN_MIRROR) bash -ec '[[ -v QUORATE_BIN ]] || scripts/pgo.sh scripts/release.sh; old=$$(scripts/old-release.sh 0.5.0); \
+		exec tests/long_run/run.sh "$${QUORATE_BIN:-$(DIST)/quorate}" "$$old" "$$@"' bash $(call option,minutes,MINUTES)
 
 # tidy is not a prerequisite because it also runs as a test.
 test: test-programs test-optimized ## the fast tier of the tests; run it for every change. CI adds WITH=stress
