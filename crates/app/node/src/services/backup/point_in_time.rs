@@ -194,7 +194,7 @@ impl<W: World> PointInTime<W> {
             // The uploads may have begun timelines that an earlier handle does not know.
             let repository = self.repositories.open(name).await?;
             let mut reader = ArchiveReader::new(&repository).in_datacenters(datacenters);
-            Ok::<_, BackupError>(reader.continuation(manifest, selection, at_secs).await?)
+            reader.continuation(manifest, selection, at_secs).await
         };
         let found = self.status.read_flushed(name, at_secs, read).await?;
         let known = found.catalog.nodes.datacenters();
