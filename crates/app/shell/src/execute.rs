@@ -67,7 +67,7 @@ impl Session {
             Ok(response) => {
                 let applied = response
                     .transaction_applied()
-                    .filter(|_| is_transaction(cql));
+                    .filter(|_| !explains_consistency(cql) || explains_transaction(cql));
                 self.print_pages(&client, cql, options, response.into_result(), &mut receipts)
                     .await
                     .and_then(|()| applied.map_or(Ok(()), |applied| self.print_applied(applied)))
@@ -358,11 +358,10 @@ fn explains_consistency(cql: &str) -> bool {
     next_is("EXPLAIN") && next_is("CONSISTENCY")
 }
 
-/// Returns whether the statement is BEGIN TRANSACTION, or EXPLAIN CONSISTENCY of one.
-fn is_transaction(cql: &str) -> bool {
-    let skipped = if explains_consistency(cql) { 2 } else { 0 };
+/// Returns whether EXPLAIN CONSISTENCY is followed by BEGIN TRANSACTION. An explained LWT gets no second result.
+fn explains_transaction(cql: &str) -> bool {
     words_of(cql)
-        .nth(skipped + 1)
+        .nth(3)
         .is_some_and(|word| word.eq_ignore_ascii_case("TRANSACTION"))
 }
 
