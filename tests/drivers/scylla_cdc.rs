@@ -163,20 +163,23 @@ fn go_replicator_reproduces_tables() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: scylla-cdc"]
 fn go_library_reads_images() -> anyhow::Result<()> {
-    const CHANGES: [&str; 4] = [
+    const CHANGES: [&str; 5] = [
         "[] [k=1 v=2] [k=1 v=2]",
         "[k=1 v=2 w=null] [k=1 w=3] [k=1 v=2 w=3]",
         "[k=1 v=2 w=3] [k=1 v=null] [k=1 w=3]",
         "[k=1 v=null w=3] [k=1] []",
+        // As in ScyllaDB, the deletion of a partition has no image.
+        "[] [k=1] []",
     ];
     let program = quorate_tests::go::build(SOURCES, Path::new("images.go"), "images")?;
     with_cluster(Setup::nodes(3), async |cluster| {
-        let script = "CREATE TABLE ks.t (k int PRIMARY KEY, v int, w int)
+        let script = "CREATE TABLE ks.t (k int, c int, v int, w int, PRIMARY KEY (k, c))
             WITH cdc = {'enabled': true, 'preimage': 'full', 'postimage': true}";
         let node = create_schema(cluster, 3, script).await?;
-        let writes = "INSERT INTO ks.t (k, v) VALUES (1, 2);
-            UPDATE ks.t SET w = 3 WHERE k = 1;
-            UPDATE ks.t SET v = null WHERE k = 1 IF w = 3;
+        let writes = "INSERT INTO ks.t (k, c, v) VALUES (1, 0, 2);
+            UPDATE ks.t SET w = 3 WHERE k = 1 AND c = 0;
+            UPDATE ks.t SET v = null WHERE k = 1 AND c = 0 IF w = 3;
+            DELETE FROM ks.t WHERE k = 1 AND c = 0;
             DELETE FROM ks.t WHERE k = 1";
         execute(&node, writes).await?;
         let mut command = Command::new(&program);
