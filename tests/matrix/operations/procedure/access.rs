@@ -11,6 +11,10 @@ pub(super) fn demand_of(line: &str) -> Option<Demand> {
         rest.split(' ').next()
     };
     let (subject, permissions): (String, &'static [Permission]) = match line.split(' ').next()? {
+        // These are authorized and audited as changes of their table.
+        "admin" if has("consumers") && !has("list") => {
+            (line.split(' ').nth(3)?.to_owned(), &[Permission::Alter])
+        }
         "admin" => ("admin".to_owned(), Demand::PRIVILEGED),
         "changes" => (word_after("changes ")?.to_owned(), &[Permission::Select]),
         "shell" if has("TO") => (word_after("COPY ")?.to_owned(), &[Permission::Select]),
