@@ -5,8 +5,9 @@ use super::{
 };
 use anyhow::{Context, ensure};
 use futures_util::FutureExt;
-use quorate_client::{ChangeError, ChangeEvent, ChangeStart, ClientError, FromRow};
+use quorate_client::{Change, ChangeError, ChangeEvent, ChangeStart, ClientError, FromRow};
 use quorate_tests::{Setup, fails_with, until, with_cluster};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
@@ -159,6 +160,39 @@ fn stream_leaves_a_silent_node_and_reports_a_lasting_outage() -> anyhow::Result<
 }
 
 #[test]
+fn merged_pages_are_bounded_and_have_every_change_under_its_schema() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let client = shop(cluster, 1, &[NOTES]).await?;
+        let value = "x".repeat(100_000);
+        for k in 0..120 {
+            add_note(&client, k, 0, &value).await?;
+        }
+        let notes = || client.changes("shop", "notes").start(ChangeStart::Oldest);
+        read_to_end(notes()).await?;
+        let mut merged = notes().merge_pages().open().await?;
+        let insert = "INSERT INTO shop.notes (k, c, w) VALUES (-1, 0, 7)";
+        run(&client, &["ALTER TABLE shop.notes ADD w int", insert]).await?;
+        // Meanwhile, the buffer of the other stream fills.
+        let expected = changes_in(read_to_end(notes()).await?.0);
+
+        let (mut changes, mut longest) = (Vec::new(), 0);
+        while changes.len() < expected.len() {
+            let page = next_changes(&mut merged, 1).await?;
+            longest = longest.max(page.len());
+            changes.extend(page);
+        }
+        // Without merging, a page has at most four of these changes.
+        ensure!((5..50).contains(&longest), "a page has {longest} changes");
+        let ids = |changes: &[Change]| changes.iter().map(|change| change.id).collect();
+        let (found, wanted): (BTreeSet<_>, BTreeSet<_>) = (ids(&changes), ids(&expected));
+        ensure!(found == wanted && changes.len() == 121);
+        let mut rows = changes.iter().flat_map(|change| &change.partition.rows);
+        ensure!(rows.find_map(|row| row.cell("w")).unwrap().get::<i32>()? == 7);
+        Ok(())
+    })
+}
+
+#[test]
 #[ignore = "release tier: process"]
 fn stalled_consumers_cost_bounded_memory_and_lose_nothing() -> anyhow::Result<()> {
     const CHANGES: usize = 1_500;
@@ -193,7 +227,7 @@ fn stalled_consumers_cost_bounded_memory_and_lose_nothing() -> anyhow::Result<()
         );
 
         let changes = next_changes(&mut stalled[0], CHANGES).await?;
-        let ids: std::collections::BTreeSet<_> = changes.iter().map(|change| change.id).collect();
+        let ids: BTreeSet<_> = changes.iter().map(|change| change.id).collect();
         ensure!(ids.len() == CHANGES && changes.len() == CHANGES);
         Ok(())
     })

@@ -57,6 +57,7 @@ pub struct Changes {
     retry_timeout: Duration,
     lease: Duration,
     is_exclusive: bool,
+    merges_pages: bool,
     on_retry: Option<Callback<RetryObserver>>,
 }
 
@@ -94,6 +95,7 @@ impl Client {
             retry_timeout: Duration::from_mins(1),
             lease: Duration::from_secs(30),
             is_exclusive: false,
+            merges_pages: false,
             on_retry: None,
         }
     }
@@ -165,6 +167,13 @@ impl Changes {
     /// suits an output that stores the cursor itself; see [`ConsumerMember::seek`].
     pub const fn exclusive(mut self) -> Self {
         self.is_exclusive = true;
+        self
+    }
+
+    /// Merges the pages of a backlog into pages of up to about 4 MiB, which suits an output with a high cost for each
+    /// commit. A page waits at most 100 ms for further ones, and not at all once the stream has caught up.
+    pub const fn merge_pages(mut self) -> Self {
+        self.merges_pages = true;
         self
     }
 

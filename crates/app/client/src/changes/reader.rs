@@ -6,17 +6,21 @@ use super::{ChangeError, ChangePage, Changes};
 use crate::routing::RoutingHint;
 use crate::watch::{Candidate, candidates};
 use crate::{Client, ClientError, proto};
+use prost::Message;
 use proto::quorate_client::QuorateClient;
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Streaming;
 
 pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(50);
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The limit of protobuf. A lower one would stop a consumer for good at a change with very many cells.
 const PAGE_BYTES_MAX: usize = i32::MAX as usize;
+/// The size of the responses, and the time, after which [`Changes::merge_pages`] ends a page.
+const MERGE_BYTES: usize = 4 << 20;
+const MERGE_TIME: Duration = Duration::from_millis(100);
 
 pub(super) struct Reader {
     options: Changes,
@@ -33,6 +37,43 @@ struct Call {
     address: String,
     responses: Streaming<proto::ChangesResponse>,
     decoder: Option<Decoder>,
+    /// What has arrived after the last page, and could not be merged into it.
+    unread: Option<Received>,
+}
+
+type Received = Result<Option<proto::ChangesResponse>, tonic::Status>;
+
+impl Call {
+    async fn next(&mut self) -> Received {
+        match self.unread.take() {
+            Some(received) => received,
+            None => self.responses.message().await,
+        }
+    }
+
+    /// Appends the responses that soon follow `first`, and have its schema.
+    async fn merge_into(&mut self, first: &mut proto::ChangesResponse) {
+        let deadline = Instant::now() + MERGE_TIME;
+        let mut bytes = first.encoded_len();
+        while bytes < MERGE_BYTES
+            && !(first.events.is_empty() || first.caught_up || first.last)
+            && let Ok(received) = timeout_at(deadline, self.responses.message()).await
+        {
+            match received {
+                Ok(Some(mut next)) if next.schema.is_none() => {
+                    bytes += next.encoded_len();
+                    first.events.append(&mut next.events);
+                    first.resolved = first.resolved.max(next.resolved);
+                    (first.cursor, first.caught_up, first.last) =
+                        (next.cursor, next.caught_up, next.last);
+                }
+                other => {
+                    self.unread = Some(other);
+                    break;
+                }
+            }
+        }
+    }
 }
 
 impl Reader {
@@ -114,11 +155,13 @@ impl Reader {
             Some(call) => call,
             None => self.connect().await?,
         };
-        let response = reply(&self.options, &call.address, call.responses.message())
+        let address = call.address.clone();
+        let mut response = reply(&self.options, &address, call.next())
             .await?
-            .ok_or_else(|| {
-                ChangeError::broken(&call.address, "the node ended the stream".to_owned())
-            })?;
+            .ok_or_else(|| ChangeError::broken(&address, "the node ended the stream".to_owned()))?;
+        if self.options.merges_pages {
+            call.merge_into(&mut response).await;
+        }
         self.has_ended = response.last;
         let page = Decoder::page(&mut call.decoder, response).map_err(ClientError::from)?;
         self.call = Some(call);
@@ -148,6 +191,7 @@ impl Reader {
             address,
             responses: responses.into_inner(),
             decoder: None,
+            unread: None,
         })
     }
 }

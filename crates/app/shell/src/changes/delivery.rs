@@ -68,10 +68,14 @@ impl<'a> Pipeline<'a> {
     /// Delivers pages until the feed ends or the command is stopped.
     pub(super) async fn run(
         mut self,
-        changes: Changes,
+        mut changes: Changes,
         file: Option<CursorFile>,
     ) -> anyhow::Result<()> {
         let args = self.args;
+        if matches!(args.sink.to, Some(Address::Kafka(_))) {
+            // A transaction takes the brokers about as long as the records of a page.
+            changes = changes.merge_pages();
+        }
         match &args.consumer {
             Some(consumer) => Box::pin(self.run_as_member(changes, consumer)).await?,
             None => Box::pin(self.run_alone(changes, file)).await?,
