@@ -84,6 +84,14 @@ impl PagePlan {
         self.partitions.is_empty()
     }
 
+    /// Estimates the number of further changes that fill the page, if they are like the earlier ones.
+    pub fn room(&self) -> usize {
+        match self.weight.checked_div(self.partitions.len()) {
+            Some(mean) => self.weight_max.saturating_sub(self.weight) / mean.max(1) + 1,
+            None => usize::MAX,
+        }
+    }
+
     fn written_weight(&self, entry: &Entry) -> usize {
         stored_bytes(entry) + self.masks_weight
     }

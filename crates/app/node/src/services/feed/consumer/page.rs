@@ -1,6 +1,6 @@
 //! Fills one page with events, and moves the cursor past them.
 
-use super::round::Round;
+use super::round::{Added, Round};
 use super::{MEMORY_POLL_INTERVAL, MEMORY_WAIT, lacks_epoch};
 use crate::World;
 use crate::services::feed::base_reads::BaseReads;
@@ -389,11 +389,12 @@ impl<'a, W: World> PageBuilder<'a, W> {
     ) -> Result<(), RequestError> {
         let context = &self.log.service.context;
         let started_at = context.now();
+        let mut added = Added::default();
         while !records.is_empty() && context.now().since(started_at) < LOOKUP_TIME {
-            let round = Round::new(records, lookups);
+            let round = Round::new(records, lookups, self.plan.room());
             let mut rows = self.read_round(&round).await?;
             let (delivered, is_full) = self.add_round(follower, records, &round, &mut rows)?;
-            round.adapt(lookups, delivered, is_full);
+            round.adapt(lookups, &mut added, delivered, is_full);
             if is_full {
                 break;
             }
