@@ -216,20 +216,53 @@ fn undrop_keeps_the_rows_of_a_node_that_was_behind() -> anyhow::Result<()> {
 /// Restores the table while node 3, whose snapshot has the only copy of the rows, is stopped. Returns the directory of
 /// its snapshots.
 async fn undrop_without_snapshot_of_third(cluster: &mut Cluster) -> anyhow::Result<PathBuf> {
+    let snapshots = drop_rows_of_third(cluster).await?;
+    cluster.stop(3).await?;
+    cluster.wait_until_ready().await?;
+    undrop(cluster).await?;
+    Ok(snapshots)
+}
+
+/// Drops a table whose rows only node 3 has. Returns the directory of its snapshots.
+async fn drop_rows_of_third(cluster: &mut Cluster) -> anyhow::Result<PathBuf> {
     strand_rows(cluster).await?;
     change(cluster, DROP).await?;
     cluster.start(3)?;
     cluster.wait_until_ready().await?;
+    let snapshots = cluster.data_directory(3)?.join("snapshots");
     until("node 3 has taken the snapshot", WAIT, async || {
-        let snapshots = cluster.data_directory(3)?.join("snapshots");
         ensure!(!sst_files(&snapshots).is_empty());
         Ok(())
     })
     .await?;
-    cluster.stop(3).await?;
-    cluster.wait_until_ready().await?;
-    undrop(cluster).await?;
-    Ok(cluster.data_directory(3)?.join("snapshots"))
+    Ok(snapshots)
+}
+
+/// Makes files unreadable. Permissions do not stop root, but a directory cannot be linked.
+fn hide(files: &[PathBuf]) -> io::Result<()> {
+    files.iter().try_for_each(|file| {
+        fs::rename(file, file.with_extension("away"))?;
+        fs::create_dir(file)
+    })
+}
+
+fn put_back(files: &[PathBuf]) -> io::Result<()> {
+    files.iter().try_for_each(|file| {
+        fs::remove_dir(file)?;
+        fs::rename(file.with_extension("away"), file)
+    })
+}
+
+fn zero_files(snapshots: &Path) -> io::Result<()> {
+    let zero = |file: &PathBuf| fs::write(file, vec![0; fs::read(file)?.len()]);
+    sst_files(snapshots).iter().try_for_each(zero)
+}
+
+async fn expect_reported_loss(cluster: &Cluster) -> anyhow::Result<()> {
+    let verify = ["verify", "shop", "--repair", "--output", "json"];
+    let report = cluster.admin(1, &verify).await?;
+    ensure!(report.contains(r#""replica_lost_data":true"#), "{report}");
+    Ok(())
 }
 
 fn sst_files(directory: &Path) -> Vec<PathBuf> {
@@ -243,21 +276,14 @@ fn sst_files(directory: &Path) -> Vec<PathBuf> {
 fn undrop_keeps_the_rows_of_a_snapshot_that_is_unreadable_for_a_while() -> anyhow::Result<()> {
     with_cluster(without_hints(3), async |cluster| {
         let files = sst_files(&undrop_without_snapshot_of_third(cluster).await?);
-        // Permissions do not stop root, but a directory cannot be linked.
-        for file in &files {
-            fs::rename(file, file.with_extension("away"))?;
-            fs::create_dir(file)?;
-        }
+        hide(&files)?;
         cluster.start(3)?;
         until("node 3 has failed to load its part", WAIT, async || {
             ensure!(cluster.log(3)?.contains("shop.stock yet: failed to"));
             Ok(())
         })
         .await?;
-        for file in &files {
-            fs::remove_dir(file)?;
-            fs::rename(file.with_extension("away"), file)?;
-        }
+        put_back(&files)?;
         wait_until_caught_up(cluster).await?;
         expect_rows_at_all(cluster, ROWS.into()).await
     })
@@ -274,10 +300,7 @@ fn undrop_reports_the_loss_of_a_deleted_or_corrupt_snapshot() -> anyhow::Result<
             let exports: BTreeSet<_> = files.iter().filter_map(|file| file.parent()).collect();
             exports.into_iter().try_for_each(fs::remove_dir_all)
         },
-        |snapshots| {
-            let zero = |file: &PathBuf| fs::write(file, vec![0; fs::read(file)?.len()]);
-            sst_files(snapshots).iter().try_for_each(zero)
-        },
+        zero_files,
     ];
     for damage in damages {
         with_cluster(without_hints(3), async |cluster| {
@@ -285,13 +308,48 @@ fn undrop_reports_the_loss_of_a_deleted_or_corrupt_snapshot() -> anyhow::Result<
             cluster.start(3)?;
             cluster.wait_until_ready().await?;
             wait_until_caught_up(cluster).await?;
-            let verify = ["verify", "shop", "--repair", "--output", "json"];
-            let report = cluster.admin(1, &verify).await?;
-            ensure!(report.contains(r#""replica_lost_data":true"#), "{report}");
-            Ok(())
+            expect_reported_loss(cluster).await
         })?;
     }
     Ok(())
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn undrop_reports_the_corrupt_snapshot_of_a_running_node() -> anyhow::Result<()> {
+    with_cluster(without_hints(3), async |cluster| {
+        let snapshots = drop_rows_of_third(cluster).await?;
+        // The export is complete once the node has stopped.
+        cluster.stop(3).await?;
+        zero_files(&snapshots)?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        undrop(cluster).await?;
+        expect_reported_loss(cluster).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn undrop_keeps_the_rows_that_a_running_node_cannot_read_for_a_while() -> anyhow::Result<()> {
+    with_cluster(without_hints(3), async |cluster| {
+        let snapshots = drop_rows_of_third(cluster).await?;
+        cluster.stop(3).await?;
+        let files = sst_files(&snapshots);
+        hide(&files)?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        cluster
+            .admin(1, &["undrop", "shop.stock", "--detach"])
+            .await?;
+        until("the table is restored without node 3", WAIT, async || {
+            run(cluster, 1, "SELECT * FROM shop.stock", One).await
+        })
+        .await?;
+        put_back(&files)?;
+        wait_until_caught_up(cluster).await?;
+        expect_rows_at_all(cluster, ROWS.into()).await
+    })
 }
 
 #[test]

@@ -122,6 +122,7 @@ pub use settings::{
     ClusterSettings, ClusterValue, Guardrail, Setting, Violation, level_bit, units,
 };
 pub use snapshot_copy::SnapshotCopy;
+pub use staging::LostPart;
 pub use system_tables::{
     BATCHES_VALUE, MARKERS_VALUE, batches_table, batches_table_id, markers_table, markers_table_id,
     system_tables,

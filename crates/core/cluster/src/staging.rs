@@ -2,11 +2,25 @@
 
 use crate::placement::RingMembers;
 use crate::{
-    BackupState, CatchUp, Keyspaces, ReplicaSet, StagingTable, TableSchema, Topology,
-    TransactionalMode, batches_table,
+    BackupState, CatchUp, Keyspaces, ReplicaSet, RestoreSource, StagingTable, TableSchema,
+    Topology, TransactionalMode, batches_table,
 };
 use quorate_types::{HostId, TableId, TokenRange};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// A range of a restored table, for which some replicas no longer have their part of the snapshot.
+#[derive(Debug)]
+pub struct LostPart {
+    /// The ID of the restored table.
+    pub table: TableId,
+    /// The range.
+    pub range: TokenRange,
+    /// Its replicas at the time of the snapshot.
+    pub replicas: ReplicaSet,
+    /// Those that have left since, or cannot read their part.
+    pub hosts: BTreeSet<HostId>,
+}
 
 impl ReplicaSet {
     /// Returns whether the replicas that satisfy `has` include one of every `LOCAL_QUORUM` and `QUORUM`. That takes
@@ -93,6 +107,47 @@ impl BackupState {
             Arc::new(schema)
         });
         schemas.collect()
+    }
+
+    /// Returns the parts of a snapshot that the running restore of the `published` tables has not used, and that no node
+    /// will add later.
+    pub fn lost_parts(&self, published: Topology<'_>) -> Vec<LostPart> {
+        let Some((_, plan, state)) = self.restore() else {
+            return Vec::new();
+        };
+        let mut tables = state
+            .tables
+            .iter()
+            .filter(|table| published.keyspaces.table_by_id(table.id).is_some())
+            .peekable();
+        let (RestoreSource::Snapshot { epoch, .. }, Some(_)) = (&plan.source, tables.peek()) else {
+            return Vec::new();
+        };
+        let Ok(catalog) = self.snapshot_catalog(*epoch) else {
+            return Vec::new();
+        };
+        let (owners, mut parts) = (published.nodes.owners(), Vec::new());
+        for table in tables {
+            // A node that was behind also reports its part as missing, but adds it later.
+            let is_lost = |host: &HostId| {
+                !owners.contains(host)
+                    || table.missing_on.contains(host)
+                        && !catalog.catch_up.is_behind(table.source, *host)
+            };
+            for (range, replicas) in catalog.topology().ranges_by_id(table.source) {
+                let hosts = replicas.natural.iter().map(|replica| replica.host_id);
+                let hosts: BTreeSet<HostId> = hosts.filter(is_lost).collect();
+                if !hosts.is_empty() {
+                    parts.push(LostPart {
+                        table: table.id,
+                        range,
+                        replicas,
+                        hosts,
+                    });
+                }
+            }
+        }
+        parts
     }
 
     /// Returns whether a staging table with this ID will be transactional.

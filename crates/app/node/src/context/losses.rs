@@ -113,6 +113,23 @@ impl LossStore {
         Ok(())
     }
 
+    /// Records the ranges whose snapshot some replicas have lost, if `next` publishes a restore from it.
+    pub(crate) async fn record_lost_snapshot_parts<W: World>(
+        &self,
+        world: &W,
+        metadata: &Metadata,
+        next: &Metadata,
+    ) -> Result<(), BlobError> {
+        let parts = metadata.backups.lost_parts(next.topology());
+        if parts.is_empty() {
+            return Ok(());
+        }
+        for part in parts {
+            self.record_lost_copies(next, part.table, part.range, &part.replicas, &part.hosts);
+        }
+        self.persist(world).await
+    }
+
     /// Records the ranges that lose replicas if `next` completes the removal or replacement of dead nodes.
     pub(crate) async fn record_removed_replicas<W: World>(
         &self,

@@ -137,9 +137,12 @@ impl<W: World> MetadataListener for Arc<LocalReplica<W>> {
         Box::pin(async move {
             self.clear_gained(metadata).await?;
             let (context, known) = (&self.context, self.context.current_metadata());
-            context
-                .loss_store
-                .record_removed_replicas(&context.world, &known, metadata)
+            let (losses, world) = (&context.loss_store, &context.world);
+            losses
+                .record_removed_replicas(world, &known, metadata)
+                .await?;
+            losses
+                .record_lost_snapshot_parts(world, &known, metadata)
                 .await?;
             self.catalog_log.log_changed_catalog(metadata).await;
             Ok(())

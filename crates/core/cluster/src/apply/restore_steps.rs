@@ -230,7 +230,7 @@ impl CatchUp {
 }
 
 impl Nodes {
-    pub(super) fn owners(&self) -> BTreeSet<HostId> {
+    pub(crate) fn owners(&self) -> BTreeSet<HostId> {
         let owners = self.values().filter(|node| node.state.owns_ranges());
         owners.map(|node| node.host_id).collect()
     }

@@ -192,9 +192,13 @@ impl<W: World> Step<'_, W> {
                 },
                 _,
             ) => Box::pin(self.load_backups(repository, sources)).await,
-            (RestoreSource::Snapshot { epoch, .. }, RestoreStep::Loading) => {
-                self.import_snapshot(*epoch).await
-            }
+            (
+                RestoreSource::Snapshot {
+                    epoch,
+                    allows_partial,
+                },
+                RestoreStep::Loading,
+            ) => self.import_snapshot(*epoch, *allows_partial).await,
             (RestoreSource::Snapshot { epoch, .. }, RestoreStep::Repairing) => {
                 self.repair_from_former_replicas(*epoch).await
             }

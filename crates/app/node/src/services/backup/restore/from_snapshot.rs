@@ -29,7 +29,11 @@ struct Piece {
 impl<W: World> Step<'_, W> {
     /// Imports this node's exports, without the ranges that it did not own. Rows there may be leftovers whose
     /// tombstones have been purged.
-    pub(super) async fn import_snapshot(&mut self, snapshot: Epoch) -> Result<(), BackupError> {
+    pub(super) async fn import_snapshot(
+        &mut self,
+        snapshot: Epoch,
+        allows_partial: bool,
+    ) -> Result<(), BackupError> {
         let (context, progress) = (self.worker.context(), &self.worker.progress);
         let catalog = self.metadata.backups.snapshot_catalog(snapshot)?;
         progress.begin(0, self.state.tables.len() as u64, context.now());
@@ -46,6 +50,10 @@ impl<W: World> Step<'_, W> {
                 (table.id, self.state.attempt),
             );
             let is_imported = match imported.await {
+                // The files may be intact. If the error lasts, the node is left out, and adds them as a late part.
+                Err(error @ EngineError::Io(_)) if !allows_partial => {
+                    return Err(BackupError::Unavailable(error.to_string()));
+                }
                 Err(
                     error @ (EngineError::Corrupt { .. }
                     | EngineError::CorruptStore(_)
