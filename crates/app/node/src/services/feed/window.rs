@@ -408,8 +408,8 @@ impl<'a, W: World> WindowReader<'a, W> {
                 Ok(Vec::new())
             }
             Err(FeedError::Request(error)) => Err(error),
-            Err(_) => Err(RequestError::Server(format!(
-                "the change feed of {} has lost changes in this time range",
+            Err(_) => Err(RequestError::Invalid(format!(
+                "the change feed of {} has lost changes in this time range; scan the table, and continue from a later time",
                 self.log.base.full_name()
             ))),
         }
