@@ -1,7 +1,7 @@
 //! Other clients, who offer the coordinator three times the batches that it can write.
 //!
 //! Each batch that succeeds is followed by three more, so the load depends on no clock. Each also writes a row of its
-//! own, which shows whether it took effect.
+//! own, which shows whether it took effect. The clients use more connections while the node keeps up with them.
 
 use crate::outcome::Failure;
 use crate::queries::{execute, read};
@@ -14,20 +14,22 @@ use quorate_tests::proto::value::Kind;
 use quorate_tests::{Direct, until};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use tokio::task::JoinHandle;
 
 const LOAD_FACTOR: usize = 3;
-const CONNECTIONS: usize = 4;
-/// The number of calls that the connections can have in progress.
-const IN_FLIGHT_MAX: usize = 256 * CONNECTIONS;
+const CONNECTIONS_MIN: usize = 4;
+const CONNECTIONS_MAX: usize = 64;
+/// The number of calls that a connection can have in progress.
+const CALLS_MAX: usize = 256;
 const ROWS: usize = 50;
 
 /// The running clients.
 pub(crate) struct Flood {
     is_stopped: Arc<AtomicBool>,
-    clients: JoinHandle<Replies>,
+    /// Returns the replies, and the number of calls that could be in progress.
+    clients: JoinHandle<(Replies, usize)>,
 }
 
 /// The error of each batch, by its number.
@@ -46,7 +48,7 @@ pub(crate) async fn begin(site: &Site) -> anyhow::Result<()> {
     execute(site, &create).await?;
     site.wait_for_live_nodes().await?;
     let mut connections = Vec::new();
-    for _ in 0..CONNECTIONS {
+    for _ in 0..CONNECTIONS_MAX {
         let client = site.cluster().await.direct(site.plan.coordinator)?;
         until("a client logs in", STATE_TIMEOUT, async || {
             client.snapshot().await
@@ -54,15 +56,19 @@ pub(crate) async fn begin(site: &Site) -> anyhow::Result<()> {
         .await?;
         connections.push(client);
     }
-    let (is_stopped, excess) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
-    let sending = send(connections, Arc::clone(&is_stopped), Arc::clone(&excess));
+    let (is_stopped, has_failed) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
+    let sending = send(
+        connections,
+        Arc::clone(&is_stopped),
+        Arc::clone(&has_failed),
+    );
     let clients = tokio::spawn(sending);
     site.flood.replace(Some(Flood {
         is_stopped,
         clients,
     }));
     until("the load exceeds the capacity", STATE_TIMEOUT, async || {
-        ensure!(excess.load(Relaxed) > 0);
+        ensure!(has_failed.load(Relaxed));
         Ok(())
     })
     .await
@@ -74,7 +80,7 @@ pub(crate) async fn end(site: &Site) -> anyhow::Result<()> {
         return Ok(());
     };
     flood.is_stopped.store(true, Relaxed);
-    let replies = (&mut flood.clients).await.context("the clients failed")?;
+    let (replies, in_flight_max) = (&mut flood.clients).await.context("the clients failed")?;
     let select = format!("SELECT c FROM {KEYSPACE}.flood WHERE k = 0 AND c >= 0");
     let rows = read(site, site.plan.coordinator, Consistency::All, &select).await?;
     let mut written = BTreeSet::new();
@@ -88,7 +94,7 @@ pub(crate) async fn end(site: &Site) -> anyhow::Result<()> {
     let served = replies.iter().filter(|reply| reply.1.is_none()).count();
     // Only the batches that are admitted before their cost is known may time out.
     ensure!(
-        unrefused <= IN_FLIGHT_MAX + served / 4,
+        unrefused <= in_flight_max + served / 4,
         "{unrefused} batches failed without `Overloaded`, and {served} succeeded"
     );
     for (number, failure) in replies {
@@ -109,34 +115,38 @@ pub(crate) async fn end(site: &Site) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sends batches until it is stopped. `excess` counts those that failed or could not be sent.
+/// Sends batches until it is stopped.
 async fn send(
     connections: Vec<Direct>,
     is_stopped: Arc<AtomicBool>,
-    excess: Arc<AtomicUsize>,
-) -> Replies {
+    has_failed: Arc<AtomicBool>,
+) -> (Replies, usize) {
     let mut in_flight = FuturesUnordered::new();
     let mut replies = Vec::new();
     let (mut sent, mut due) = (0_usize, 1);
+    let (mut used, mut successes_in_a_row) = (CONNECTIONS_MIN, 0);
     loop {
         for _ in 0..due {
-            if in_flight.len() >= IN_FLIGHT_MAX {
-                excess.fetch_add(1, Relaxed);
-            } else if let Some(client) = connections.get(sent % CONNECTIONS)
+            if in_flight.len() < used * CALLS_MAX
                 && !is_stopped.load(Relaxed)
+                && let Some(client) = connections.get(sent % used)
             {
                 in_flight.push(write(client.clone(), sent as i64));
                 sent += 1;
             }
         }
         let Some((number, failure)) = in_flight.next().await else {
-            return replies;
+            return (replies, used * CALLS_MAX);
         };
-        excess.fetch_add(usize::from(failure.is_some()), Relaxed);
-        due = match failure {
-            None => LOAD_FACTOR,
-            Some(_) => usize::from(in_flight.is_empty()),
-        };
+        if failure.is_some() {
+            has_failed.store(true, Relaxed);
+            (due, successes_in_a_row) = (usize::from(in_flight.is_empty()), 0);
+        } else {
+            (due, successes_in_a_row) = (LOAD_FACTOR, successes_in_a_row + 1);
+        }
+        if successes_in_a_row >= 2 * used * CALLS_MAX && !is_stopped.load(Relaxed) {
+            (used, successes_in_a_row) = (CONNECTIONS_MAX.min(2 * used), 0);
+        }
         replies.push((number, failure));
     }
 }
