@@ -246,7 +246,14 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     },
     Procedure {
         name: "restart",
-        set_up: &[TABLE, &[Move::Run(2, "admin log-level info,$o=debug")]],
+        set_up: &[
+            TABLE,
+            &[
+                Move::Run(2, "admin log-level info,$o=debug"),
+                // Until a node has been found ready, a peer that restarts makes it wait.
+                Await(Probe(2, 200)),
+            ],
+        ],
         action: RunOn(2, "admin restart"),
         effects: &[On(2, &Omits("admin log-level", "$o"))],
         keeps: &[Probe(2, 200), ROW],
