@@ -169,7 +169,7 @@ fn merged_pages_are_bounded_and_have_every_change_under_its_schema() -> anyhow::
         }
         let notes = || client.changes("shop", "notes").start(ChangeStart::Oldest);
         read_to_end(notes()).await?;
-        let mut merged = notes().merge_pages().open().await?;
+        let mut merged = notes().with_rows_once().merge_pages().open().await?;
         let insert = "INSERT INTO shop.notes (k, c, w) VALUES (-1, 0, 7)";
         run(&client, &["ALTER TABLE shop.notes ADD w int", insert]).await?;
         // Meanwhile, the buffer of the other stream fills.
@@ -178,6 +178,9 @@ fn merged_pages_are_bounded_and_have_every_change_under_its_schema() -> anyhow::
         let (mut changes, mut longest) = (Vec::new(), 0);
         while changes.len() < expected.len() {
             let page = next_changes(&mut merged, 1).await?;
+            let rows = page.iter().flat_map(|change| &change.partition.rows);
+            let row_ids: Vec<_> = rows.filter_map(|row| row.current_id).collect();
+            ensure!(BTreeSet::from_iter(&row_ids).len() == row_ids.len());
             longest = longest.max(page.len());
             changes.extend(page);
         }

@@ -7,6 +7,7 @@ use crate::routing::RoutingHint;
 use crate::watch::{Candidate, candidates};
 use crate::{Client, ClientError, proto};
 use prost::Message;
+use proto::change_event::Event;
 use proto::quorate_client::QuorateClient;
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
@@ -51,7 +52,8 @@ impl Call {
         }
     }
 
-    /// Appends the responses that soon follow `first`, and have its schema.
+    /// Appends the responses that soon follow `first`, and have its schema. A `TRUNCATE` begins a new page, because a
+    /// consumer may stop at it.
     async fn merge_into(&mut self, first: &mut proto::ChangesResponse) {
         let deadline = Instant::now() + MERGE_TIME;
         let mut bytes = first.encoded_len();
@@ -60,12 +62,9 @@ impl Call {
             && let Ok(received) = timeout_at(deadline, self.responses.message()).await
         {
             match received {
-                Ok(Some(mut next)) if next.schema.is_none() => {
+                Ok(Some(next)) if next.schema.is_none() && !has_truncate(&next) => {
                     bytes += next.encoded_len();
-                    first.events.append(&mut next.events);
-                    first.resolved = first.resolved.max(next.resolved);
-                    (first.cursor, first.caught_up, first.last) =
-                        (next.cursor, next.caught_up, next.last);
+                    append(first, next);
                 }
                 other => {
                     self.unread = Some(other);
@@ -74,6 +73,35 @@ impl Call {
             }
         }
     }
+}
+
+fn has_truncate(response: &proto::ChangesResponse) -> bool {
+    let mut events = response.events.iter();
+    events.any(|event| matches!(event.event, Some(Event::Truncate(_))))
+}
+
+/// Returns the numbers of the large rows of a response. Each response counts from 0.
+fn row_ids(response: &mut proto::ChangesResponse) -> impl Iterator<Item = &mut u32> {
+    let partitions = response
+        .events
+        .iter_mut()
+        .filter_map(|event| match &mut event.event {
+            Some(Event::Change(change)) => change.partition.as_mut(),
+            _ => None,
+        });
+    let rows = partitions.flat_map(|partition| &mut partition.rows);
+    rows.filter_map(|row| row.current_id.as_mut())
+}
+
+fn append(first: &mut proto::ChangesResponse, mut next: proto::ChangesResponse) {
+    if let Some(last_id) = row_ids(first).map(|id| *id).max() {
+        for id in row_ids(&mut next) {
+            *id = id.saturating_add(last_id).saturating_add(1);
+        }
+    }
+    first.events.append(&mut next.events);
+    first.resolved = first.resolved.max(next.resolved);
+    (first.cursor, first.caught_up, first.last) = (next.cursor, next.caught_up, next.last);
 }
 
 impl Reader {
