@@ -409,6 +409,9 @@ impl<'a, W: World> PageBuilder<'a, W> {
         for group in &round.groups {
             reads.push_back(self.reads.current_rows(group.first, &group.later));
         }
+        let is_crowded = |error: &RequestError| {
+            round.groups.len() > 1 && matches!(error, RequestError::Overloaded(_))
+        };
         let mut all = Vec::new();
         while self.lookup_bytes < LOOKUP_BYTES
             && let Some(current) = reads.next().await
@@ -421,7 +424,9 @@ impl<'a, W: World> PageBuilder<'a, W> {
             });
             let current = match admitted {
                 Ok(current) => current,
-                Err(error) if all.is_empty() && self.plan.is_empty() => return Err(error),
+                Err(error) if all.is_empty() && self.plan.is_empty() && !is_crowded(&error) => {
+                    return Err(error);
+                }
                 // A new attempt would read the same rows together, and might lack memory again.
                 Err(_) => {
                     self.lookup_bytes = LOOKUP_BYTES;
