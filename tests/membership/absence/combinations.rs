@@ -331,6 +331,47 @@ fn undrop_reports_the_corrupt_snapshot_of_a_running_node() -> anyhow::Result<()>
 
 #[test]
 #[ignore = "release tier: process"]
+fn undrop_fails_if_the_only_snapshot_stays_unreadable() -> anyhow::Result<()> {
+    with_cluster(without_hints(1), async |cluster| {
+        let keyspace = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+        for text in [
+            keyspace,
+            "CREATE TABLE shop.stock (k int PRIMARY KEY, v int)",
+        ] {
+            run(cluster, 1, text, One).await?;
+        }
+        insert(cluster, 1, 0..ROWS.into()).await?;
+        run(cluster, 1, DROP, One).await?;
+        cluster.stop(1).await?;
+        let files = sst_files(&cluster.data_directory(1)?.join("snapshots"));
+        hide(&files)?;
+        cluster.start(1)?;
+        cluster.wait_until_ready().await?;
+        cluster
+            .admin(1, &["undrop", "shop.stock", "--detach"])
+            .await?;
+        until("doctor names the cause", WAIT, async || {
+            let output = cluster.admin(1, &["doctor"]).await;
+            let text = output.unwrap_or_else(|error| format!("{error:#}"));
+            ensure!(text.contains("A restore job cannot proceed"), "{text}");
+            Ok(())
+        })
+        .await?;
+        let jobs = ["job", "list", "--output", "json"];
+        until("the restore has failed", 2 * WAIT, async || {
+            let listed = cluster.admin(1, &jobs).await?;
+            ensure!(listed.contains(r#""failed""#) && listed.contains("--allow-partial"));
+            Ok(())
+        })
+        .await?;
+        put_back(&files)?;
+        undrop(cluster).await?;
+        expect_rows_at_all(cluster, ROWS.into()).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
 fn undrop_keeps_the_rows_that_a_running_node_cannot_read_for_a_while() -> anyhow::Result<()> {
     with_cluster(without_hints(3), async |cluster| {
         let snapshots = drop_rows_of_third(cluster).await?;

@@ -68,6 +68,8 @@ const IDLE_PAUSE_MIN: Duration = Duration::from_millis(200);
 const IDLE_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A job fails if its store has been unavailable for this long.
 const STORE_OUTAGE_MAX: Duration = Duration::from_mins(15);
+/// A restore fails if a node that cannot be left out has been unable to read its snapshot for this long.
+const SNAPSHOT_OUTAGE_MAX: Duration = Duration::from_mins(3);
 
 /// Takes snapshots, and starts, runs and reports jobs.
 pub struct BackupService<W: World> {
@@ -332,11 +334,16 @@ impl<W: World> Worker<W> {
     /// Fails the job, or records the obstacle if it may pass.
     async fn handle_error(&self, error: &BackupError) {
         let context = self.context();
-        let is_store = matches!(error, BackupError::Repository(_));
+        let outage_max = match error {
+            BackupError::Repository(_) => Some(STORE_OUTAGE_MAX),
+            BackupError::UnreadableSnapshot(_) => Some(SNAPSHOT_OUTAGE_MAX),
+            _ => None,
+        };
+        let is_store = outage_max.is_some();
         let outage = self
             .progress
             .set_obstacle(error.to_string(), is_store, context.now());
-        if !error.is_transient() || outage >= STORE_OUTAGE_MAX {
+        if !error.is_transient() || outage_max.is_some_and(|max| outage >= max) {
             let message = format!("node {}: {error}", context.identity().internode);
             if let Err(error) = self
                 .service

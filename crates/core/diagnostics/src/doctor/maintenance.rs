@@ -8,6 +8,7 @@ const LOST_HINTS_REPORTED_SECS: u64 = 600;
 /// No repair is overdue before this time, however short the repair interval is.
 const REPAIR_AGE_SECS_MIN: u64 = 3_600;
 const MOVEMENT_STALL_SECS: u64 = 900;
+const JOB_KINDS: [&str; 5] = ["backup", "restore", "verify", "prune", "delete"];
 
 pub(super) fn check(report: &Report, findings: &mut Findings) {
     hints(report, findings);
@@ -16,6 +17,7 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
     movements(report, findings);
     handovers(report, findings);
     backups(report, findings);
+    blocked_jobs(report, findings);
 }
 
 fn hints(report: &Report, findings: &mut Findings) {
@@ -181,5 +183,20 @@ fn backups(report: &Report, findings: &mut Findings) {
         findings
             .warning("archive_lagging", &node.address, message)
             .fix(advice, "sudo journalctl -u quorate -g archiv");
+    }
+}
+
+fn blocked_jobs(report: &Report, findings: &mut Findings) {
+    for task in &report.tasks {
+        if JOB_KINDS.contains(&task.kind.as_str())
+            && task.state == "running"
+            && let Some(obstacle) = &task.message
+        {
+            let message = format!("A {} job cannot proceed: {obstacle}.", task.kind);
+            let advice = "The job continues by itself once the cause is removed. To follow it:";
+            findings
+                .warning("backup_failed", &task.id, message)
+                .fix(advice, "quorate admin job list");
+        }
     }
 }

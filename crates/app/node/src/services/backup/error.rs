@@ -41,6 +41,11 @@ pub enum BackupError {
     /// A replica cannot read or store rows, and a retry would not help.
     #[error("{0}")]
     Replica(String),
+    /// This node's part of a snapshot cannot be read now, but may be intact.
+    #[error(
+        "cannot read this node's part of the snapshot: {0}; fix the cause, or use --allow-partial to restore the other rows"
+    )]
+    UnreadableSnapshot(EngineError),
     /// The job has ended, was paused, or must plan its work again.
     #[error("the job was interrupted")]
     Interrupted,
@@ -74,6 +79,7 @@ impl BackupError {
             Self::Commit(_)
             | Self::Refused(Refused::NeedsDrain(_))
             | Self::Unavailable(_)
+            | Self::UnreadableSnapshot(_)
             | Self::Interrupted => true,
             Self::Checkpoint(error) => matches!(error, BlobError::Engine(_)),
             Self::Refused(_)

@@ -36,8 +36,9 @@ impl<W: World> Step<'_, W> {
     ) -> Result<(), BackupError> {
         let (context, progress) = (self.worker.context(), &self.worker.progress);
         let catalog = self.metadata.backups.snapshot_catalog(snapshot)?;
-        progress.begin(0, self.state.tables.len() as u64, context.now());
-        for table in &self.state.tables {
+        let (done, tables) = (self.checkpoint.items_done, &self.state.tables);
+        progress.begin(done as u64, tables.len() as u64, context.now());
+        for (index, table) in tables.iter().enumerate().skip(done) {
             if catalog.catch_up.is_behind(table.source, context.me()) {
                 // The export is incomplete. It is loaded as a late part.
                 self.checkpoint.missing.insert(table.id);
@@ -52,7 +53,12 @@ impl<W: World> Step<'_, W> {
             let is_imported = match imported.await {
                 // The files may be intact. If the error lasts, the node is left out, and adds them as a late part.
                 Err(error @ EngineError::Io(_)) if !allows_partial => {
-                    return Err(BackupError::Unavailable(error.to_string()));
+                    // Importing the earlier tables again would look like progress.
+                    if index > done {
+                        self.checkpoint.items_done = index;
+                        self.checkpoint.persist(&context.world).await?;
+                    }
+                    return Err(BackupError::UnreadableSnapshot(error));
                 }
                 Err(
                     error @ (EngineError::Corrupt { .. }
