@@ -8,6 +8,9 @@ use std::time::Duration;
 /// The time for which the client retries one step by itself. It must not exceed the transaction timeout of a minute.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 const BATCH_BYTES: usize = 256 << 10;
+/// The time for which a batch waits to fill. After that, the client polls without a pause until the partition's previous
+/// batch is acknowledged, so this must exceed the brokers' usual delay.
+const LINGER: Duration = Duration::from_millis(30);
 const BUFFER_BYTES: usize = 32 << 20;
 /// An upper bound on what Kafka's format adds to a record.
 const FRAMING_BYTES: usize = 1 << 10;
@@ -58,6 +61,7 @@ pub(crate) fn producer(options: &KafkaOptions, slot: &CursorSlot) -> ClientConfi
         // Java's producers put a key into the same partition.
         .set("partitioner", "murmur2_random")
         .set("batch.size", batch_bytes.to_string())
+        .set("linger.ms", LINGER.as_millis().to_string())
         .set("message.max.bytes", message_bytes.to_string())
         .set("queue.buffering.max.kbytes", buffer_kib.to_string())
         .set("message.timeout.ms", STEP_TIMEOUT.as_millis().to_string());
