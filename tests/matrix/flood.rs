@@ -1,7 +1,8 @@
 //! Other clients, who offer the coordinator three times the batches that it can write.
 //!
 //! Each batch that succeeds is followed by three more, so the load depends on no clock. Each also writes a row of its
-//! own, which shows whether it took effect. The clients use more connections while the node keeps up with them.
+//! own, which shows whether it took effect. The batches grow while the node keeps up, because an optimized server is
+//! faster than these clients.
 
 use crate::outcome::Failure;
 use crate::queries::{execute, read};
@@ -19,17 +20,16 @@ use std::sync::atomic::Ordering::Relaxed;
 use tokio::task::JoinHandle;
 
 const LOAD_FACTOR: usize = 3;
-const CONNECTIONS_MIN: usize = 4;
-const CONNECTIONS_MAX: usize = 64;
-/// The number of calls that a connection can have in progress.
-const CALLS_MAX: usize = 256;
-const ROWS: usize = 50;
+const CONNECTIONS: usize = 4;
+/// The number of calls that the connections can have in progress.
+const IN_FLIGHT_MAX: usize = 256 * CONNECTIONS;
+const ROWS_MIN: i64 = 50;
+const ROWS_MAX: i64 = 3_200;
 
 /// The running clients.
 pub(crate) struct Flood {
     is_stopped: Arc<AtomicBool>,
-    /// Returns the replies, and the number of calls that could be in progress.
-    clients: JoinHandle<(Replies, usize)>,
+    clients: JoinHandle<Replies>,
 }
 
 /// The error of each batch, by its number.
@@ -43,12 +43,12 @@ impl Drop for Flood {
 
 /// Starts the clients, and waits until they exceed the capacity.
 pub(crate) async fn begin(site: &Site) -> anyhow::Result<()> {
-    let columns = "(k int, c bigint, PRIMARY KEY (k, c))";
+    let columns = "(k int, c bigint, v int, PRIMARY KEY (k, c))";
     let create = format!("CREATE TABLE IF NOT EXISTS {KEYSPACE}.flood {columns}");
     execute(site, &create).await?;
     site.wait_for_live_nodes().await?;
     let mut connections = Vec::new();
-    for _ in 0..CONNECTIONS_MAX {
+    for _ in 0..CONNECTIONS {
         let client = site.cluster().await.direct(site.plan.coordinator)?;
         until("a client logs in", STATE_TIMEOUT, async || {
             client.snapshot().await
@@ -56,11 +56,11 @@ pub(crate) async fn begin(site: &Site) -> anyhow::Result<()> {
         .await?;
         connections.push(client);
     }
-    let (is_stopped, has_failed) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
+    let (is_stopped, is_exceeded) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
     let sending = send(
         connections,
         Arc::clone(&is_stopped),
-        Arc::clone(&has_failed),
+        Arc::clone(&is_exceeded),
     );
     let clients = tokio::spawn(sending);
     site.flood.replace(Some(Flood {
@@ -68,7 +68,7 @@ pub(crate) async fn begin(site: &Site) -> anyhow::Result<()> {
         clients,
     }));
     until("the load exceeds the capacity", STATE_TIMEOUT, async || {
-        ensure!(has_failed.load(Relaxed));
+        ensure!(is_exceeded.load(Relaxed));
         Ok(())
     })
     .await
@@ -80,7 +80,7 @@ pub(crate) async fn end(site: &Site) -> anyhow::Result<()> {
         return Ok(());
     };
     flood.is_stopped.store(true, Relaxed);
-    let (replies, in_flight_max) = (&mut flood.clients).await.context("the clients failed")?;
+    let replies = (&mut flood.clients).await.context("the clients failed")?;
     let select = format!("SELECT c FROM {KEYSPACE}.flood WHERE k = 0 AND c >= 0");
     let rows = read(site, site.plan.coordinator, Consistency::All, &select).await?;
     let mut written = BTreeSet::new();
@@ -94,7 +94,7 @@ pub(crate) async fn end(site: &Site) -> anyhow::Result<()> {
     let served = replies.iter().filter(|reply| reply.1.is_none()).count();
     // Only the batches that are admitted before their cost is known may time out.
     ensure!(
-        unrefused <= in_flight_max + served / 4,
+        unrefused <= IN_FLIGHT_MAX + served / 4,
         "{unrefused} batches failed without `Overloaded`, and {served} succeeded"
     );
     for (number, failure) in replies {
@@ -115,48 +115,57 @@ pub(crate) async fn end(site: &Site) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sends batches until it is stopped.
+/// Sends batches until it is stopped. `is_exceeded` is set once one in sixteen fails.
 async fn send(
     connections: Vec<Direct>,
     is_stopped: Arc<AtomicBool>,
-    has_failed: Arc<AtomicBool>,
-) -> (Replies, usize) {
+    is_exceeded: Arc<AtomicBool>,
+) -> Replies {
     let mut in_flight = FuturesUnordered::new();
-    let mut replies = Vec::new();
+    let mut replies = Replies::new();
     let (mut sent, mut due) = (0_usize, 1);
-    let (mut used, mut successes_in_a_row) = (CONNECTIONS_MIN, 0);
+    let (mut rows, mut shared) = (ROWS_MIN, shared_update(ROWS_MIN));
     loop {
         for _ in 0..due {
-            if in_flight.len() < used * CALLS_MAX
+            if in_flight.len() < IN_FLIGHT_MAX
                 && !is_stopped.load(Relaxed)
-                && let Some(client) = connections.get(sent % used)
+                && let Some(client) = connections.get(sent % CONNECTIONS)
             {
-                in_flight.push(write(client.clone(), sent as i64));
+                let own = format!("INSERT INTO {KEYSPACE}.flood (k, c) VALUES (0, {sent})");
+                let batch = format!("BEGIN UNLOGGED BATCH {own}; {shared}; APPLY BATCH");
+                in_flight.push(write(client.clone(), sent as i64, batch));
                 sent += 1;
             }
         }
         let Some((number, failure)) = in_flight.next().await else {
-            return (replies, used * CALLS_MAX);
+            return replies;
         };
-        if failure.is_some() {
-            has_failed.store(true, Relaxed);
-            (due, successes_in_a_row) = (usize::from(in_flight.is_empty()), 0);
-        } else {
-            (due, successes_in_a_row) = (LOAD_FACTOR, successes_in_a_row + 1);
-        }
-        if successes_in_a_row >= 2 * used * CALLS_MAX && !is_stopped.load(Relaxed) {
-            (used, successes_in_a_row) = (CONNECTIONS_MAX.min(2 * used), 0);
-        }
+        due = match failure {
+            None => LOAD_FACTOR,
+            Some(_) => usize::from(in_flight.is_empty()),
+        };
         replies.push((number, failure));
+        if replies.len().is_multiple_of(IN_FLIGHT_MAX) {
+            let recent = replies.iter().rev().take(IN_FLIGHT_MAX);
+            if 16 * recent.filter(|reply| reply.1.is_some()).count() >= IN_FLIGHT_MAX {
+                is_exceeded.store(true, Relaxed);
+            } else if !is_exceeded.load(Relaxed) {
+                rows = ROWS_MAX.min(2 * rows);
+                shared = shared_update(rows);
+            }
+        }
     }
 }
 
-/// Writes the batch with this number. All batches share their other rows, so that the table stays small.
-async fn write(client: Direct, number: i64) -> (i64, Option<Failure>) {
-    let insert = |c: i64| format!("INSERT INTO {KEYSPACE}.flood (k, c) VALUES (0, {c})");
-    let mut inserts = vec![insert(number)];
-    inserts.extend((1..ROWS).map(|row| insert(-(row as i64))));
-    let batch = format!("BEGIN UNLOGGED BATCH {}; APPLY BATCH", inserts.join("; "));
+/// All batches share their other rows, so that the table stays small. The statement is short, because flow control would
+/// keep long ones waiting in the client.
+fn shared_update(rows: i64) -> String {
+    let keys: Vec<String> = (1..rows).map(|row| (-row).to_string()).collect();
+    let keys = keys.join(",");
+    format!("UPDATE {KEYSPACE}.flood SET v = 1 WHERE k = 0 AND c IN ({keys})")
+}
+
+async fn write(client: Direct, number: i64, batch: String) -> (i64, Option<Failure>) {
     let reply = client
         .execute(&batch, Vec::new(), Consistency::Quorum)
         .await;
