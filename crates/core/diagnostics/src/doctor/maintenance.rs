@@ -3,6 +3,7 @@
 use super::text::{listed, period, quoted, shortened};
 use super::{ARCHIVE_LAG_SECS, BACKUP_INTERVALS, Findings, REPAIR_INTERVALS, measured};
 use crate::Report;
+use crate::report::Task;
 
 const LOST_HINTS_REPORTED_SECS: u64 = 600;
 /// No repair is overdue before this time, however short the repair interval is.
@@ -17,7 +18,7 @@ pub(super) fn check(report: &Report, findings: &mut Findings) {
     movements(report, findings);
     handovers(report, findings);
     backups(report, findings);
-    blocked_jobs(report, findings);
+    blocked_jobs(&report.tasks, findings);
 }
 
 fn hints(report: &Report, findings: &mut Findings) {
@@ -186,8 +187,8 @@ fn backups(report: &Report, findings: &mut Findings) {
     }
 }
 
-fn blocked_jobs(report: &Report, findings: &mut Findings) {
-    for task in &report.tasks {
+fn blocked_jobs(tasks: &[Task], findings: &mut Findings) {
+    for task in tasks {
         if JOB_KINDS.contains(&task.kind.as_str())
             && task.state == "running"
             && let Some(obstacle) = &task.message
