@@ -28,7 +28,7 @@ use promise_bound::PromiseBound;
 pub(crate) use promise_bound::PromiseBoundError;
 use quorate_cluster::{Access, Metadata};
 use quorate_data::paxos_state::{
-    KeptResult, LwtOutcome, LwtOutcomes, PaxosInstance, RequestId, write_promise,
+    KeptResult, LwtOutcome, LwtOutcomes, PaxosInstance, PaxosState, RequestId, write_promise,
 };
 use quorate_data::read::{OverBudget, RoundRead};
 use quorate_data::{DataReply, EncodedMutation, Entry, Mutation};
@@ -96,8 +96,8 @@ struct PartitionPromise {
     first_change: Option<FirstChange>,
 }
 
-/// The first change that a prepare has found since the last restart, movement or loss of data. Those events cannot
-/// have lost the outcomes of later changes.
+/// The first change that a prepare or proposal has found since the last restart, movement or loss of data. Those events
+/// cannot have lost the outcomes of later changes.
 #[derive(Debug, Clone, Copy)]
 struct FirstChange {
     /// `None` if `TRUNCATE` may have removed the change.
@@ -105,6 +105,28 @@ struct FirstChange {
     /// The layout and the value of `Acceptor::moved` at that time.
     layout: Epoch,
     moved: u64,
+}
+
+impl FirstChange {
+    /// `moved` is the value of `Acceptor::moved` from before `state` was read.
+    fn new<W: World>(
+        replica: &LocalReplica<W>,
+        instance: &PaxosInstance,
+        state: &PaxosState,
+        admitted: AdmittedPlan,
+        moved: u64,
+    ) -> Self {
+        let may_be_truncated = state.accepted.is_none()
+            && replica
+                .context
+                .cluster
+                .with_metadata(|metadata| metadata.is_outdated(instance.table, Epoch::NONE));
+        Self {
+            ballot_micros: (!may_be_truncated).then(|| state.accepted_ballot().micros),
+            layout: admitted.layout,
+            moved,
+        }
+    }
 }
 
 impl PartitionPromise {
@@ -401,16 +423,9 @@ impl Acceptor {
         if !replica.is_still_valid(admitted) {
             return Err(Refusal::Stale(context.me()));
         }
-        let may_be_truncated = paxos_state.accepted.is_none()
-            && context
-                .current_metadata()
-                .is_outdated(instance.table, Epoch::NONE);
         // The last change would rule out a new idempotency key whenever another request has overtaken it.
-        let change_micros = partition.first_change_micros(FirstChange {
-            ballot_micros: (!may_be_truncated).then(|| paxos_state.accepted_ballot().micros),
-            layout: admitted.layout,
-            moved,
-        });
+        let current = FirstChange::new(replica, &instance, &paxos_state, admitted, moved);
+        let change_micros = partition.first_change_micros(current);
         drop(partition);
         let known = lock(&self.outcomes);
         Ok(LocalPromise {
@@ -471,14 +486,20 @@ impl Acceptor {
         let accepted = if promised.is_of(ballot) || successor(promised.0) == Some(ballot) {
             Ballot::NONE
         } else {
+            let moved = self.moved.load(Ordering::Acquire);
             // Boxed, so that the future of the usual case stays small.
             let paxos_state = Box::pin(read_state(replica, &instance)).await?.state;
             // There must be no await between admitting and applying. View builds rely on this.
             admit(replica, &instance, mutation.epoch)?;
             promised.0 = promised.0.max(paxos_state.promised);
+            // Even a rejected proposal may soon arrive as a decided change, and would rule out the keys before it.
+            let first = FirstChange::new(replica, &instance, &paxos_state, admitted, moved);
+            if first.ballot_micros.is_some() && replica.is_still_valid(admitted) {
+                partition.first_change_micros(first);
+            }
             paxos_state.accepted_ballot()
         };
-        promised.propose(accepted, ballot)?;
+        partition.promised.propose(accepted, ballot)?;
         let mutation = replica.watermarks.trim_decided(mutation);
         let (applied_tx, applied_rx) = oneshot::channel();
         replica.apply_here_then(mutation, DiskAdmission::Everything, move |applied| {

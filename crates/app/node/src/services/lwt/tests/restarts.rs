@@ -83,6 +83,35 @@ fn overtaken_key_is_accepted_after_a_restart_or_a_movement() {
     }
 }
 
+#[test]
+fn overtaken_key_is_accepted_if_a_replica_fails_just_after_the_restart_of_another() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        cluster.publish(&cluster.changed("CREATE TABLE ks.locks (k int PRIMARY KEY)"));
+        let [leader, failed, restarted] = replicas(cluster, 1)[..] else {
+            panic!("three replicas")
+        };
+        // The only replica that is asked for a promise stores a bound.
+        cluster.set_up(failed, false);
+        assert_eq!(result_of(cluster, leader, INSERT).await, "true");
+        cluster.set_up(failed, true);
+        cluster.sleep(Duration::from_millis(100)).await;
+        cluster.restart(restarted).await;
+        let key = Operation {
+            is_repeated: true,
+            ..new_key(cluster)
+        };
+        cluster.sleep(Duration::from_millis(10)).await;
+        // The restarted replica rejects this proposal, and then gets its change as an ordinary write.
+        assert_eq!(result_of(cluster, leader, DELETE).await, "true");
+        cluster.sleep(Duration::from_millis(100)).await;
+        cluster.set_up(failed, false);
+        cluster.sleep(Duration::from_secs(2)).await;
+        let inserted = cluster.execute_named(leader, INSERT, Quorum, Some(key));
+        assert_eq!(shown(&inserted.await.unwrap()), "true");
+    });
+}
+
 /// Truncates the table, and then ends a movement on node 2.
 async fn truncate_and_move(cluster: &TestCluster) {
     cluster.publish(&cluster.changed("TRUNCATE ks.locks"));
