@@ -196,7 +196,7 @@ fn blocked_jobs(tasks: &[Task], findings: &mut Findings) {
             let message = format!("A {} job cannot proceed: {obstacle}.", task.kind);
             let advice = "The job continues by itself once the cause is removed. To follow it:";
             findings
-                .warning("backup_failed", &task.id, message)
+                .warning("job_blocked", &task.id, message)
                 .fix(advice, "quorate admin job list");
         }
     }

@@ -29,7 +29,7 @@ pub(super) fn path(check: &str) -> Option<String> {
         | "feed_consumer_expired" => "stalled-feed",
         "data_lost" | "client_clock" => "lost-writes",
         "movement_stuck" | "handover_owed" | "change_blocked" => "stuck-movement",
-        "backup_overdue" | "backup_failed" | "archive_lagging" => "backup-failed",
+        "backup_overdue" | "backup_failed" | "job_blocked" | "archive_lagging" => "backup-failed",
         "too_few_nodes" | "too_few_racks" | "settings_differ" | "upgrade_unfinished"
         | "unencrypted_node" => "configuration",
         "internal_error" => "internal-error",

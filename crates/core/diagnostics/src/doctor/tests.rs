@@ -130,7 +130,7 @@ too_few_nodes      /cluster/keyspaces/0/quorum={"spare_nodes":-1,"spare_nodes_wh
 too_few_racks      /cluster/keyspaces/0/datacenters/0/racks=2
 backup_overdue     /cluster/repositories/0/age_secs=200000
 backup_failed      /cluster/repositories/0/failed=["verify"]
-backup_failed      /tasks/0/kind="restore" /tasks/0/message="unreadable"
+job_blocked        /tasks/0/kind="restore" /tasks/0/message="unreadable"
 settings_differ    /differing_settings=[{"name":"hinted_handoff","values":{"true":["a"],"false":["b"]}}]
 repair_overdue     /tables/0/repair_age_secs=300000
 repair_overdue     /tables/0/ranges_never_repaired=1
