@@ -21,6 +21,7 @@ import threading
 import time
 from collections import defaultdict
 from contextlib import ExitStack, suppress
+from functools import partial
 
 from cassandra import ConsistencyLevel
 from quorate_cql.testing import TemporaryCluster
@@ -62,6 +63,7 @@ class Scenario:
         self.cursor = ""
         self.followed = defaultdict(list)
         self.consumed = defaultdict(set)
+        self.joined = set()
 
     def start(self, task, on_answer):
         nodes = self.cluster.nodes
@@ -125,7 +127,8 @@ class Scenario:
             account, balance = map(int, change.split(":"))
             self.followed[account].append(balance)
 
-    def on_member_page(self, fields):
+    def on_member_page(self, member, fields):
+        self.joined.add(member)
         for change in fields[1:]:
             account, balance = map(int, change.split(":"))
             self.consumed[account].add(balance)
@@ -165,7 +168,9 @@ def check_faults(scenario, has_consumers):
     cluster = scenario.cluster
     scenario.transfers = scenario.start("transfer", scenario.on_transfer)
     follower = scenario.start("follow", scenario.on_page)
-    members = [scenario.start("join", scenario.on_member_page) for _ in range(2 if has_consumers else 0)]
+    members = [scenario.start("join", partial(scenario.on_member_page, n)) for n in range(2 if has_consumers else 0)]
+    # A program that is still connecting needs its only contact point.
+    scenario.keep_paying("the members have joined", lambda: len(scenario.joined) == len(members))
     scenario.advance("all nodes are up")
     # Each node has its turn, so that the one which serves the feed is hit.
     for node in cluster.nodes:
