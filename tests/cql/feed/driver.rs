@@ -196,6 +196,34 @@ fn merged_pages_are_bounded_and_have_every_change_under_its_schema() -> anyhow::
 }
 
 #[test]
+fn truncate_begins_a_merged_page() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let client = shop(cluster, 1, &[NOTES]).await?;
+        let value = "x".repeat(100_000);
+        for k in 0..120 {
+            add_note(&client, k, 0, &value).await?;
+        }
+        let notes = || client.changes("shop", "notes").start(ChangeStart::Oldest);
+        read_to_end(notes()).await?;
+        let mut merged = notes().merge_pages().open().await?;
+        // Meanwhile, the buffer of the other stream fills.
+        read_to_end(notes()).await?;
+        run(&client, &["TRUNCATE shop.notes"]).await?;
+        let reading = async {
+            loop {
+                let events = merged.try_next().await?.context("the feed ended")?.events;
+                let is_truncate = |event| matches!(event, &ChangeEvent::Truncate);
+                if let Some(position) = events.iter().position(is_truncate) {
+                    ensure!(position == 0, "{position} events precede the TRUNCATE");
+                    return Ok(());
+                }
+            }
+        };
+        tokio::time::timeout(WITHIN, reading).await?
+    })
+}
+
+#[test]
 #[ignore = "release tier: process"]
 fn stalled_consumers_cost_bounded_memory_and_lose_nothing() -> anyhow::Result<()> {
     const CHANGES: usize = 1_500;
