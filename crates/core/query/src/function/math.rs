@@ -6,6 +6,9 @@ use num_bigint::{BigInt, Sign};
 use quorate_types::RequestError;
 use quorate_value::{Exponential, Scalar, Value, exponential};
 
+/// The NaN that Cassandra returns on x86-64. The sign of the C library's NaN depends on its version.
+const LOG_OF_NEGATIVE: f64 = f64::from_bits(0xfff8 << 48);
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MathFunction {
     Abs,
@@ -42,6 +45,7 @@ impl MathFunction {
         match self {
             Self::Abs => number.abs(),
             Self::Exp => number.exp(),
+            Self::Log | Self::Log10 if number < 0.0 => LOG_OF_NEGATIVE,
             Self::Log => number.ln(),
             Self::Log10 => number.log10(),
             // Round half up, towards positive infinity, and saturate at a long, as Java does.
@@ -144,5 +148,20 @@ fn round_half_up(scale: i32, unscaled: BigInt) -> Value {
     Value::Decimal {
         scale: 0,
         unscaled: rounded,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logarithm_of_a_negative_number_has_the_same_bytes_in_every_build() {
+        for function in [MathFunction::Log, MathFunction::Log10] {
+            let float = compute(function, Scalar::Float, &(-1_f32).to_be_bytes());
+            assert_eq!(*float.unwrap(), [0xff, 0xc0, 0, 0]);
+            let double = compute(function, Scalar::Double, &(-1_f64).to_be_bytes());
+            assert_eq!(*double.unwrap(), [0xff, 0xf8, 0, 0, 0, 0, 0, 0]);
+        }
     }
 }
