@@ -105,6 +105,8 @@ struct FirstChange {
     /// The layout and the value of `Acceptor::moved` at that time.
     layout: Epoch,
     moved: u64,
+    /// Whether the metadata showed any `TRUNCATE` of the table. The rows disappear shortly before it does.
+    was_truncated: bool,
 }
 
 impl FirstChange {
@@ -116,15 +118,16 @@ impl FirstChange {
         admitted: AdmittedPlan,
         moved: u64,
     ) -> Self {
-        let may_be_truncated = state.accepted.is_none()
-            && replica
-                .context
-                .cluster
-                .with_metadata(|metadata| metadata.is_outdated(instance.table, Epoch::NONE));
+        let was_truncated = replica
+            .context
+            .cluster
+            .with_metadata(|metadata| metadata.is_outdated(instance.table, Epoch::NONE));
+        let may_be_truncated = was_truncated && state.accepted.is_none();
         Self {
             ballot_micros: (!may_be_truncated).then(|| state.accepted_ballot().micros),
             layout: admitted.layout,
             moved,
+            was_truncated,
         }
     }
 }
@@ -140,8 +143,9 @@ impl PartitionPromise {
 
     /// Returns the ballot time of the first change, which is `current` unless an earlier one is still valid.
     fn first_change_micros(&mut self, current: FirstChange) -> Option<u64> {
+        let events = |one: &FirstChange| (one.layout, one.moved, one.was_truncated);
         self.first_change
-            .take_if(|first| (first.layout, first.moved) != (current.layout, current.moved));
+            .take_if(|first| events(first) != events(&current));
         self.first_change.get_or_insert(current).ballot_micros
     }
 }

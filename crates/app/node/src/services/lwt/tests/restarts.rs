@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::World;
+use quorate_engine::prelude::*;
+use quorate_types::TokenRange;
 use uuid::{NoContext, Timestamp};
 
 pub(super) fn new_key(cluster: &TestCluster) -> Operation {
@@ -61,6 +63,30 @@ fn key_from_before_a_restart_is_not_applied_again() {
             assert_eq!(result_of(cluster, 1, "SELECT k FROM ks.locks").await, "");
         });
     }
+}
+
+#[test]
+fn key_is_not_applied_again_after_a_read_during_a_truncation() {
+    with_nodes(2, async |cluster| {
+        let key = insert_lock(cluster).await;
+        cluster.sleep(Duration::from_secs(5)).await;
+        for number in [1, 2] {
+            cluster.restart(number).await;
+            let node = cluster.node(number);
+            let table = node.current_metadata().table("ks", "locks").unwrap().id;
+            // A node removes the rows before it publishes the metadata.
+            let cleared = node.engine().clear(table, vec![TokenRange::FULL]);
+            cleared.await.unwrap();
+        }
+        let read = ask(cluster, 1, "SELECT k FROM ks.locks WHERE k = 1", Serial).await;
+        assert_eq!(shown(&read.unwrap()), "");
+        cluster.publish(&cluster.changed("TRUNCATE ks.locks"));
+        let retried = cluster.execute_named(1, INSERT, Quorum, Some(key)).await;
+        assert!(
+            matches!(retried, Err(RequestError::ConditionalUnknown { .. })),
+            "{retried:?}"
+        );
+    });
 }
 
 #[test]
