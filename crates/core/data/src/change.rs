@@ -367,8 +367,9 @@ impl FeedId {
     pub fn replan(self, mutation: &mut Mutation, truncated: Epoch) {
         self.adopt(mutation);
         let earlier_id = mutation.change_ids().next();
-        // The write may have been published before the TRUNCATE, and now takes effect again.
-        if mutation.epoch < truncated
+        // The write may have been published before the TRUNCATE, and now takes effect again. A later feed cannot have
+        // published it, and may adopt a copy from a plan in between.
+        if mutation.epoch.max(self.epoch) < truncated
             && let Some(mut id) = earlier_id
             && !ProtocolBug::KeepIdAcrossTruncate.is_injected()
         {

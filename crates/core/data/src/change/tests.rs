@@ -213,6 +213,19 @@ fn replanned_write_gets_a_new_id_only_after_a_truncation() {
     assert!(first[0].0 != ID && first[0].0 != second[0].0);
 }
 
+/// **CF1**.
+#[test]
+fn plans_after_a_truncation_have_one_id_in_a_later_feed() {
+    let planned_at = |epoch| Mutation {
+        epoch: Epoch(epoch),
+        ..write(1, 10)
+    };
+    let replayed = edited(planned_at(2), |it| FEED.adopt(it));
+    let replanned = edited(planned_at(1), |it| FEED.replan(it, Epoch(2)));
+    assert_eq!(replanned.change_ids().count(), 1);
+    assert!(replanned.change_ids().eq(replayed.change_ids()));
+}
+
 #[test]
 fn malformed_entries_for_outboxes_are_rejected() {
     let error = |entry| {
