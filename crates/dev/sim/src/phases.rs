@@ -6,7 +6,9 @@
 //! ```
 
 use crate::bugs::InjectedBug;
-use crate::checkers::replicas_equal_after_healing::{Holdings, PartitionName};
+use crate::checkers::replicas_equal_after_healing::{
+    Holdings, PartitionName, clear_deletion_times,
+};
 use crate::checkers::{
     Violation, full_scan, only_replicas_hold, replicas_equal_after_healing, stored_hints_arrive,
 };
@@ -689,7 +691,10 @@ fn compare_replicas(cluster: &Cluster, name: &str) -> Vec<Violation> {
             match partition::read(table, &command) {
                 Ok(reply) => {
                     let partitions = reply.partitions.into_iter();
-                    holdings.extend(partitions.map(|partition| {
+                    holdings.extend(partitions.map(|mut partition| {
+                        if schema.view.is_some() {
+                            clear_deletion_times(&mut partition.entries);
+                        }
                         let name = (schema.name.clone(), partition.key.to_vec());
                         (name, partition.entries)
                     }));

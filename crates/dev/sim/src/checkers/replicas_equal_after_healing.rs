@@ -6,7 +6,7 @@
 //! applied, and the tombstones that are not yet purgeable.
 
 use super::Violation;
-use quorate_data::Entry;
+use quorate_data::{CellState, Entry, Row};
 use quorate_types::HostId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,25 @@ pub type PartitionName = (String, Vec<u8>);
 
 /// The partitions that one replica stores.
 pub type Holdings = BTreeMap<PartitionName, Vec<Entry>>;
+
+/// Clears the local deletion times of a view's tombstones. Two reads can delete one stale entry in different seconds,
+/// and read repair ignores that difference.
+pub fn clear_deletion_times(view_entries: &mut [Entry]) {
+    for entry in view_entries {
+        let Ok(mut row) = Row::decode(&entry.fragment) else {
+            continue;
+        };
+        for cell in &mut row.cells {
+            if let CellState::Tombstone {
+                local_deletion_secs,
+            } = &mut cell.state
+            {
+                *local_deletion_secs = 0;
+            }
+        }
+        entry.fragment = row.encode();
+    }
+}
 
 /// Compares the replicas of each partition. `placement` returns the replicas to compare.
 pub fn check(
@@ -64,6 +83,32 @@ mod tests {
             fragment: Bytes::from_static(fragment),
         };
         Holdings::from([(("t".to_owned(), vec![1]), vec![entry])])
+    }
+
+    #[test]
+    fn view_tombstones_differ_only_by_their_timestamps() {
+        let deleted = |timestamp, local_deletion_secs| {
+            let cell = quorate_data::Cell {
+                column: quorate_data::ColumnId(1),
+                path: None,
+                timestamp,
+                state: CellState::Tombstone {
+                    local_deletion_secs,
+                },
+            };
+            let row = Row {
+                cells: vec![cell],
+                ..Row::default()
+            };
+            let mut entries = [Entry {
+                suffix: Bytes::new(),
+                fragment: row.encode(),
+            }];
+            clear_deletion_times(&mut entries);
+            entries
+        };
+        assert_eq!(deleted(5, 10), deleted(5, 11));
+        assert_ne!(deleted(5, 10), deleted(6, 10));
     }
 
     #[test]
