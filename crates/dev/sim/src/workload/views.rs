@@ -9,7 +9,6 @@ use crate::history::{Move, ViewRead, WriteOutcome, integer};
 use crate::plan::NodeIndex;
 use crate::rng::Rng;
 use crate::workload::schema;
-use bytes::Bytes;
 use quorate_request::Options;
 use quorate_types::ConsistencyLevel;
 use quorate_types::sync::lock;
@@ -88,33 +87,27 @@ fn at(level: ConsistencyLevel) -> Options {
     }
 }
 
-/// Returns all rows of a query. A slow read of a view ends its page early.
-async fn all_pages(
-    cluster: &Cluster,
-    node: NodeIndex,
-    level: ConsistencyLevel,
-    text: &str,
-) -> Result<Vec<Vec<Option<Bytes>>>, String> {
-    let (mut rows, mut options) = (Vec::new(), at(level));
-    loop {
-        let (text, sent) = (text.to_owned(), options.clone());
-        let asked = |node| execute(node, false, text, Vec::new(), sent);
-        let page = rows_of(cluster.request(node, CLIENT_TIMEOUT, asked).await)?;
-        rows.extend(page.rows);
-        options.paging_state = page.paging_state;
-        if options.paging_state.is_none() {
-            return Ok(rows);
-        }
-    }
-}
-
 async fn select(
     cluster: &Cluster,
     node: NodeIndex,
     level: ConsistencyLevel,
     text: &str,
 ) -> Result<Vec<Vec<i64>>, String> {
-    let rows = all_pages(cluster, node, level, text).await.map(|rows| {
+    // A slow read of a view ends its page early.
+    let all_pages = async {
+        let (mut rows, mut options) = (Vec::new(), at(level));
+        loop {
+            let (text, sent) = (text.to_owned(), options.clone());
+            let asked = |node| execute(node, false, text, Vec::new(), sent);
+            let page = rows_of(cluster.request(node, CLIENT_TIMEOUT, asked).await)?;
+            rows.extend(page.rows);
+            options.paging_state = page.paging_state;
+            if options.paging_state.is_none() {
+                return Ok(rows);
+            }
+        }
+    };
+    let rows = all_pages.await.map(|rows| {
         let rows = rows.iter().map(|row| {
             row.iter()
                 .flatten()
