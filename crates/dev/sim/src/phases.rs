@@ -211,6 +211,11 @@ async fn form_cluster(cluster: &Cluster, injected: Option<InjectedBug>) -> Resul
             }
         };
         set_disks(DiskProfile::HEALTHY);
+        let nodes = cluster.indices().filter_map(|index| cluster.node(index));
+        let busy = nodes.map(|node| node.engine().sync_time_left()).max();
+        if let Some(spike) = busy.filter(|left| *left > cluster.plan().request_timeout / 10) {
+            cluster.executor().sleep(spike).await;
+        }
         transactions::create(cluster, transactions::MODES).await?;
         set_disks(cluster.plan().disk);
     }

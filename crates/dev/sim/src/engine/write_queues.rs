@@ -79,6 +79,8 @@ pub(super) struct WriteQueues {
     hints: Queue,
     blobs: Queue,
     delayed: Option<DelayedWrites>,
+    /// The time at which all syncs that have begun will have ended.
+    busy_until_micros: u64,
 }
 
 /// The writes to a table that the node has admitted, but that have not reached the queue of the commit log.
@@ -278,6 +280,12 @@ impl SimEngine {
         }
     }
 
+    /// Returns the time for which the syncs that have begun will still run.
+    pub(crate) fn sync_time_left(&self) -> Duration {
+        let end = lock(&self.0.state).queues.busy_until_micros;
+        Duration::from_micros(end.saturating_sub(self.0.executor.now_micros()))
+    }
+
     fn start_sync(&self, kind: QueueKind) {
         let latency = self.sync_latency(kind);
         {
@@ -287,6 +295,8 @@ impl SimEngine {
                 return;
             }
             queue.syncing = std::mem::take(&mut queue.waiting);
+            let end = self.0.executor.now_micros() + latency.as_micros() as u64;
+            state.queues.busy_until_micros = state.queues.busy_until_micros.max(end);
         }
         let engine = self.clone();
         self.0
