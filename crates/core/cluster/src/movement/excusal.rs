@@ -2,7 +2,7 @@
 
 use super::{LivenessView, SILENCE};
 use crate::{Level, Metadata, MovementStep, NodeState, Participants, ReplicaSet, TableSchema};
-use quorate_types::{HostId, Monotonic};
+use quorate_types::{Epoch, HostId, Monotonic};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -10,10 +10,17 @@ use std::time::Duration;
 const REPAIR_WAIT: Duration = Duration::from_secs(3);
 /// How long a movement waits for a leaving node, which its operator may not start again once it has left.
 const LEAVING_WAIT: Duration = Duration::from_secs(30);
+/// The most further excuses that are considered before one is made. The work doubles with each.
+const FURTHER_EXCUSES_MAX: usize = 4;
 
-/// The time at which one node first found each other node down.
+/// One node's record of the others that are down.
 #[derive(Debug, Default)]
-pub struct AbsenceWatch(BTreeMap<HostId, Monotonic>);
+pub struct AbsenceWatch {
+    /// The time at which it first found each of them down.
+    down: BTreeMap<HostId, Monotonic>,
+    /// The time since which it has deferred an excuse, with the movement and its number of excused nodes then.
+    deferred: Option<((Epoch, usize), Monotonic)>,
+}
 
 impl AbsenceWatch {
     /// Returns a node that `me` should excuse now. It must be called regularly, also between movements.
@@ -25,13 +32,13 @@ impl AbsenceWatch {
         now: Monotonic,
     ) -> Option<HostId> {
         let is_up = |host| liveness.is_up(host);
-        let since = |host| self.0.get(&host).copied().unwrap_or(now);
+        let since = |host| self.down.get(&host).copied().unwrap_or(now);
         let down = metadata
             .present_nodes()
             .filter(|node| !is_up(node.host_id))
             .map(|node| (node.host_id, since(node.host_id)))
             .collect();
-        self.0 = down;
+        self.down = down;
         let movement = metadata
             .movement
             .as_ref()
@@ -54,19 +61,64 @@ impl AbsenceWatch {
             };
             now.since(since) >= wait
         };
-        self.0
+        let absent: Vec<HostId> = self
+            .down
             .iter()
             .filter(|(host, since)| is_overdue(**host, **since))
             .map(|(host, _)| *host)
-            .find(|host| {
+            .filter(|host| {
                 !metadata.absences.is_excused(*host)
                     && metadata.participants().is_awaited(*host)
                     && metadata.participants().can_excuse(*host, &is_up)
             })
+            .collect();
+        let is_harmless = |host: &&HostId| {
+            metadata
+                .participants()
+                .can_avoid_broken_links(liveness, **host, &[])
+        };
+        if let Some(host) = absent.iter().find(is_harmless) {
+            return Some(*host);
+        }
+        // Excuses are final and few, so another node gets time to make a better one.
+        let host = *absent.first()?;
+        let state = (movement.id, metadata.absences.excused.len());
+        self.deferred.take_if(|(earlier, _)| *earlier != state);
+        let (_, since) = self.deferred.get_or_insert((state, now));
+        (now.since(*since) >= SILENCE).then_some(host)
     }
 }
 
 impl Participants<'_> {
+    /// Returns whether the nodes that remain without `host` and the `further` ones all reach each other, or would after
+    /// more excuses that the movement can afford.
+    fn can_avoid_broken_links(
+        &self,
+        liveness: &impl LivenessView,
+        host: HostId,
+        further: &[HostId],
+    ) -> bool {
+        let remaining = || {
+            let hosts = self.topology.nodes.present_nodes().map(|node| node.host_id);
+            hosts.filter(|one| {
+                liveness.is_up(*one)
+                    && !self.topology.absences.is_excused(*one)
+                    && !further.contains(one)
+            })
+        };
+        let mut links = remaining().flat_map(|one| remaining().map(move |other| [one, other]));
+        let Some(ends) = links.find(|[from, to]| !liveness.reaches(*from, *to)) else {
+            return true;
+        };
+        further.len() < FURTHER_EXCUSES_MAX
+            && ends.into_iter().any(|end| {
+                let further = [further, &[end]].concat();
+                let is_up = |one| liveness.is_up(one) && !further.contains(&one);
+                self.can_excuse(host, &is_up)
+                    && self.can_avoid_broken_links(liveness, host, &further)
+            })
+    }
+
     /// Returns whether the current movement would wait for a node if only that node were down.
     fn is_awaited(&self, host: HostId) -> bool {
         let needs_host = |set: ReplicaSet| {

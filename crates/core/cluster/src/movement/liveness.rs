@@ -19,6 +19,11 @@ pub trait LivenessView {
         false
     }
 
+    /// Returns whether `to` answers the requests of `from`, as far as this node knows.
+    fn reaches(&self, _from: HostId, _to: HostId) -> bool {
+        true
+    }
+
     /// Returns how long a node has been down, or zero if it is up.
     fn down_for(&self, host: HostId) -> Duration;
 

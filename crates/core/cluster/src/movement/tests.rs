@@ -15,6 +15,7 @@ struct Outage {
     down: Vec<HostId>,
     duration: Duration,
     has_heartbeats: bool,
+    broken_link: Option<(HostId, HostId)>,
 }
 
 impl LivenessView for Outage {
@@ -24,6 +25,10 @@ impl LivenessView for Outage {
 
     fn has_heartbeats(&self, host: HostId) -> bool {
         self.is_up(host) || self.has_heartbeats
+    }
+
+    fn reaches(&self, from: HostId, to: HostId) -> bool {
+        self.broken_link != Some((from, to))
     }
 
     fn down_for(&self, host: HostId) -> Duration {
@@ -40,6 +45,7 @@ fn down(hosts: &[HostId], duration: Duration) -> Outage {
         down: hosts.to_vec(),
         duration,
         has_heartbeats: false,
+        broken_link: None,
     }
 }
 
@@ -453,6 +459,34 @@ fn absent_node_is_excused_after_a_wait() {
         watch.poll(&metadata, host(1), &outage, start.after(SILENCE)),
         Some(host(2))
     );
+}
+
+#[test]
+fn excuse_that_would_leave_a_broken_link_waits_for_a_better_one() {
+    let options = testing::properties(&[(crate::TransactionalMode::NAME, "full")]);
+    let alter = testing::alter_table("t", crate::TableChange::SetOptions(options));
+    let moving = applied(&at_newest_level(cluster(5, "5")), &alter).unwrap();
+    let excuse = MovementChange::Excuse {
+        movement: moving.movement.as_ref().unwrap().id,
+        host: host(1),
+        micros: 7,
+    };
+    let one_excused = applied(&moving, &Transformation::Movement(excuse)).unwrap();
+    // Returns the number of periods after which node 3 excuses a node, if nodes 2 and 5 cannot talk.
+    let periods = |metadata: &Metadata, absent| {
+        let outage = Outage {
+            broken_link: Some((host(2), host(5))),
+            ..down(&[host(absent)], SILENCE)
+        };
+        let mut watch = AbsenceWatch::default();
+        (0..5).find(|period| {
+            let now = Monotonic::default().after(SILENCE * *period);
+            watch.poll(metadata, host(3), &outage, now) == Some(host(absent))
+        })
+    };
+    assert_eq!(periods(&moving, 4), Some(1));
+    assert_eq!(periods(&one_excused, 5), Some(1));
+    assert_eq!(periods(&one_excused, 4), Some(2));
 }
 
 #[test]

@@ -105,6 +105,10 @@ impl<W: World, F: Fn(HostId) -> bool> LivenessView for LocalView<'_, W, F> {
             })
     }
 
+    fn reaches(&self, from: HostId, to: HostId) -> bool {
+        self.context.links.reaches(from, to)
+    }
+
     fn down_for(&self, host: HostId) -> Duration {
         let now = self.context.now();
         match self.stopped.get(&host) {
