@@ -230,6 +230,9 @@ pub enum MovementChange {
         host: HostId,
         /// The proposer's time, in microseconds since 1970.
         micros: i64,
+        /// The nodes that the proposer knew to be excused. The entry is ignored if there are others, because two
+        /// excuses that are each harmless can together leave a broken link.
+        after: BTreeSet<HostId>,
     },
     /// Reports that a node has handed over the ranges that it owed.
     HandedOver {

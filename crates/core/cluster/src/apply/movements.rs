@@ -70,7 +70,9 @@ impl Metadata {
                 movement,
                 host,
                 micros,
-            } => self.excuse(*movement, *host, *micros),
+                after,
+            } if self.absences.excused.keys().eq(after) => self.excuse(*movement, *host, *micros),
+            MovementChange::Excuse { .. } => Ok(Change::None),
             MovementChange::HandedOver {
                 host,
                 through,

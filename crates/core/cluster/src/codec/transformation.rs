@@ -38,7 +38,7 @@ coded_enum!(MovementChange, "movement change" {
     76 => Postpone { movement },
     77 => StartQueued { change },
     78 => CancelQueued { changes },
-    91 => Excuse { movement, host, micros },
+    91 => Excuse { movement, host, micros, after },
     92 => HandedOver { host, through, planned },
 });
 

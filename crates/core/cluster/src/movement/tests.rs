@@ -423,14 +423,26 @@ fn at_newest_level(mut metadata: Metadata) -> Metadata {
     metadata
 }
 
-/// Excuses a node, and finishes the movement without it.
-fn finished_without(metadata: &Metadata, absent: HostId) -> Metadata {
-    let excuse = MovementChange::Excuse {
+/// Returns the entry with which a node that has `metadata` excuses another.
+fn excuse(metadata: &Metadata, absent: HostId) -> Transformation {
+    Transformation::Movement(MovementChange::Excuse {
         movement: metadata.movement.as_ref().unwrap().id,
         host: absent,
         micros: 7,
-    };
-    let mut metadata = applied(metadata, &Transformation::Movement(excuse)).unwrap();
+        after: metadata.absences.excused.keys().copied().collect(),
+    })
+}
+
+/// Returns five nodes during a movement that makes a table transactional. Two of them can be excused.
+fn changing_mode() -> Metadata {
+    let options = testing::properties(&[(crate::TransactionalMode::NAME, "full")]);
+    let alter = testing::alter_table("t", crate::TableChange::SetOptions(options));
+    applied(&at_newest_level(cluster(5, "5")), &alter).unwrap()
+}
+
+/// Excuses a node, and finishes the movement without it.
+fn finished_without(metadata: &Metadata, absent: HostId) -> Metadata {
+    let mut metadata = applied(metadata, &excuse(metadata, absent)).unwrap();
     while let Some(movement) = metadata.movement.clone() {
         metadata = report(&metadata, *movement.waits_for.first().unwrap());
     }
@@ -462,16 +474,19 @@ fn absent_node_is_excused_after_a_wait() {
 }
 
 #[test]
+fn excuse_is_ignored_if_another_was_committed_since_it_was_planned() {
+    let moving = changing_mode();
+    let one_excused = applied(&moving, &excuse(&moving, host(1))).unwrap();
+    let (_, change) = one_excused.apply(&excuse(&moving, host(4))).unwrap();
+    assert_eq!(change, crate::Change::None);
+    let both_excused = applied(&one_excused, &excuse(&one_excused, host(4))).unwrap();
+    assert!(both_excused.absences.is_excused(host(4)));
+}
+
+#[test]
 fn excuse_that_would_leave_a_broken_link_waits_for_a_better_one() {
-    let options = testing::properties(&[(crate::TransactionalMode::NAME, "full")]);
-    let alter = testing::alter_table("t", crate::TableChange::SetOptions(options));
-    let moving = applied(&at_newest_level(cluster(5, "5")), &alter).unwrap();
-    let excuse = MovementChange::Excuse {
-        movement: moving.movement.as_ref().unwrap().id,
-        host: host(1),
-        micros: 7,
-    };
-    let one_excused = applied(&moving, &Transformation::Movement(excuse)).unwrap();
+    let moving = changing_mode();
+    let one_excused = applied(&moving, &excuse(&moving, host(1))).unwrap();
     // Returns the number of periods after which node 3 excuses a node, if nodes 2 and 5 cannot talk.
     let periods = |metadata: &Metadata, absent| {
         let outage = Outage {

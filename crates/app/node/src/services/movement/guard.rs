@@ -7,7 +7,7 @@ use crate::context::cluster::ClusterView;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use crate::context::peers::Peers;
 use quorate_cluster::{
-    AbsenceWatch, Level, Metadata, MovementChange, MovementStep, QueueBackoff, ReplicaSet,
+    AbsenceWatch, Change, Level, Metadata, MovementChange, MovementStep, QueueBackoff, ReplicaSet,
     Transformation,
 };
 use quorate_coordinator::write::WritePlan;
@@ -110,9 +110,12 @@ async fn excuse_absent_node<W: World>(
         movement: movement.id,
         host,
         micros: context.clock.unix_micros(),
+        after: metadata.absences.excused.keys().copied().collect(),
     });
     let node = context.cluster.named(host);
     match service.metadata_service.commit(excuse).await {
+        // Another excuse came first, so the next poll decides again.
+        Ok((Change::None, _)) => {}
         Ok(_) => tracing::info!(
             node,
             "the range movement goes on without a node that is down"
