@@ -49,7 +49,7 @@ pub use retention::{InvalidRetention, Retention, last_backup_holding_log, log_ne
 pub use succession::{LaterBackup, later_backups};
 pub use summary::{Summary, import_cluster_id};
 pub use transactions::{
-    InvalidLog, RelatedBackups, TransactionCut, cut_secs, is_partly_applied, partial_warning,
-    rounding_warning, undecided_rows, unreplaced_warning, without_locks,
+    InvalidLog, RelatedBackups, TransactionCut, close_paxos_state, cut_secs, is_partly_applied,
+    partial_warning, rounding_warning, undecided_rows, unreplaced_warning,
 };
 pub use write_selector::WriteSelector;

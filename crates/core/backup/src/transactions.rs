@@ -1,5 +1,5 @@
 //! Keeps restores from splitting transactions: chooses the logged writes of transactional tables that a point-in-time
-//! restore replays, removes the locks that a snapshot holds, and finds the proposals that it has only in part.
+//! restore replays, closes the Paxos state of a snapshot, and finds the proposals that it has only in part.
 //!
 //! The nodes log the steps of one transaction at different times, so the log is cut by *ballot* instead. Every step has
 //! a higher ballot than the steps that it depends on. The commit record of a transaction has its writes to the other
@@ -265,12 +265,15 @@ fn remove_later(entries: &mut Vec<Entry>, last_micros: u64) -> Result<bool, Corr
     Ok(is_changed)
 }
 
-/// Returns the mutation that supersedes a restored partition's Paxos state, if that has a lock or a commit record.
-/// These name the tables from which the snapshot was taken, and their transactions had ended by then.
-pub fn without_locks(stored: &Mutation) -> Option<Mutation> {
+/// Returns the decided proposal that supersedes a restored partition's Paxos state, if that is open.
+///
+/// A lock or a commit record is dropped: it names the tables from which the snapshot was taken, and its transaction had
+/// ended by then. Undecided rows are applied, because they may have been chosen. If they were left to the first Paxos
+/// round, they would appear in the table's new feed.
+pub fn close_paxos_state(stored: &Mutation) -> Option<Mutation> {
     let accepted = proposals_in(stored).find(|accepted| {
         let state = accepted.transactions.as_deref();
-        state.is_some_and(TransactionState::is_open)
+        state.is_some_and(TransactionState::is_open) || has_undecided_rows(accepted)
     })?;
     let mut proposal = Proposal {
         ballot: Ballot {
@@ -287,20 +290,20 @@ pub fn without_locks(stored: &Mutation) -> Option<Mutation> {
             ..*state
         }),
     };
-    if accepted.is_decided {
-        return Some(proposal.decided());
+    if !accepted.is_decided {
+        proposal.rows.entries = accepted.entries;
+        proposal.rows.remove_changes();
     }
-    // The proposal may repeat the rows of an earlier one that was chosen.
-    proposal.rows.entries = accepted.entries;
-    proposal.rows.remove_changes();
-    Some(proposal.undecided())
+    Some(proposal.decided())
+}
+
+const fn has_undecided_rows(accepted: &Accepted) -> bool {
+    accepted.transactions.is_some() && !accepted.is_decided && !accepted.entries.is_empty()
 }
 
 /// Returns the rows of the undecided proposal in a partition's Paxos state, if it has any.
 pub fn undecided_rows(stored: &Mutation) -> Option<Mutation> {
-    let proposal = proposals_in(stored).find(|accepted| {
-        accepted.transactions.is_some() && !accepted.is_decided && !accepted.entries.is_empty()
-    })?;
+    let proposal = proposals_in(stored).find(has_undecided_rows)?;
     Some(Mutation {
         entries: proposal
             .entries

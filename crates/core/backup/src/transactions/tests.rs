@@ -203,8 +203,8 @@ fn streamed_partition_loses_the_cells_of_later_transactions() {
 }
 
 #[test]
-fn restored_state_loses_its_lock_and_records_but_not_its_undecided_rows() {
-    assert_eq!(without_locks(&state_only(&round(RESTORED, 50))), None);
+fn restored_state_loses_its_lock_and_records_and_applies_its_undecided_rows() {
+    assert_eq!(close_paxos_state(&state_only(&round(RESTORED, 50))), None);
     let mut locked = round(RESTORED, 50);
     let state = locked.transactions.as_mut().unwrap();
     state.lock = Some(Lock {
@@ -221,16 +221,17 @@ fn restored_state_loses_its_lock_and_records_but_not_its_undecided_rows() {
     });
     for (stored, entries) in [
         (locked.undecided(), locked.rows.entries.clone()),
+        (round(RESTORED, 50).undecided(), locked.rows.entries.clone()),
         (state_only(&commit(50, PLANNED)), Vec::new()),
     ] {
-        let merged = stored.clone().merge(without_locks(&stored).unwrap());
+        let merged = stored.clone().merge(close_paxos_state(&stored).unwrap());
         let accepted = proposals_in(&merged).next().unwrap();
         assert_eq!(
             accepted.transactions,
             round(RESTORED, 50).transactions.map(Box::new)
         );
-        assert_eq!(accepted.is_decided, entries.is_empty());
-        assert_eq!(accepted.entries, entries);
-        assert_eq!(without_locks(&merged), None);
+        assert!(accepted.is_decided);
+        assert_eq!(merged.entries.split_last().unwrap().1, entries);
+        assert_eq!(close_paxos_state(&merged), None);
     }
 }

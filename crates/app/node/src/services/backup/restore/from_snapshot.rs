@@ -4,9 +4,8 @@ use super::Step;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::services::backup::BackupError;
-use crate::services::backup::proposals::complete_proposal;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
-use quorate_backup::without_locks;
+use quorate_backup::close_paxos_state;
 use quorate_cluster::{Metadata, ReplicaSet, StagingTable};
 use quorate_data::{Mutation, ReadCommand, ReadTarget};
 use quorate_engine::EngineError;
@@ -157,7 +156,7 @@ impl<W: World> Step<'_, W> {
         })
     }
 
-    /// Deletes the imported ranges that this node no longer owns, and the locks and commit records of the others.
+    /// Deletes the imported ranges that this node no longer owns, and closes the Paxos state of the others.
     pub(super) async fn delete_former_ranges(&self, snapshot: Epoch) -> Result<(), BackupError> {
         let (catalog, me) = (
             self.metadata.backups.snapshot_catalog(snapshot)?,
@@ -170,16 +169,15 @@ impl<W: World> Step<'_, W> {
             .await?;
             let schema = catalog.table_by_id(table.source);
             if schema.is_some_and(|schema| schema.is_transactional()) {
-                self.release_locks(table).await?;
+                self.close_paxos_states(table).await?;
             }
         }
         Ok(())
     }
 
-    /// Overwrites the Paxos state that has a lock or a commit record. The drain needs only majorities, so another replica
-    /// may have exported such state, and the repair has copied it to all. Also completes partly applied proposals.
-    /// Each replica writes the same.
-    async fn release_locks(&self, table: &StagingTable) -> Result<(), BackupError> {
+    /// Overwrites the Paxos state that has a lock, a commit record or undecided rows. The drain needs only majorities, so
+    /// another replica may have exported such state, and the repair has copied it to all. Each replica writes the same.
+    async fn close_paxos_states(&self, table: &StagingTable) -> Result<(), BackupError> {
         let (context, replica) = (
             self.worker.context(),
             self.worker.service.comparer.replica(),
@@ -191,23 +189,14 @@ impl<W: World> Step<'_, W> {
             PAGE_BYTES,
         );
         command.purge_before_secs = 0;
-        let local = RepairSession {
-            comparer: &self.worker.service.comparer,
-            table: table.id,
-            epoch: self.metadata.epoch,
-            hosts: vec![context.me()],
-            read_only: Vec::new(),
-            trigger: RepairTrigger::Restore,
-        };
         loop {
             let page = context.engine().read(command.clone()).await?;
-            let mut released = Vec::new();
+            let mut closed = Vec::new();
             for partition in page.partitions {
                 let state = Mutation::of_copy(table.id, self.state.attempt, partition);
-                complete_proposal(&local, &state).await?;
-                released.extend(without_locks(&state).map(Into::into));
+                closed.extend(close_paxos_state(&state).map(Into::into));
             }
-            replica.apply_all(released).await?;
+            replica.apply_all(closed).await?;
             command.after = page.stopped_at;
             if command.after.is_none() {
                 return Ok(replica.sync_log().await?);
