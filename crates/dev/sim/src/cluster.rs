@@ -467,6 +467,7 @@ impl Cluster {
                 history
                     .truncation_epochs
                     .extend(emptied.map(|table| table.truncated));
+                history.restored.note_late_parts(&metadata.catch_up);
                 history.metadata.push(MetadataSeen {
                     host: self.host(index),
                     at,

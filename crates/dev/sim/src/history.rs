@@ -7,9 +7,9 @@ pub mod transactions;
 
 use crate::plan::COLUMNS;
 use bytes::Bytes;
-use quorate_cluster::Metadata;
+use quorate_cluster::{CatchUp, Metadata};
 use quorate_data::{Mutation, Row};
-use quorate_types::{ConsistencyLevel, Epoch, HostId, Token};
+use quorate_types::{ConsistencyLevel, Epoch, HostId, TableId, Token};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -414,6 +414,20 @@ pub struct Restored {
     pub refilled: Vec<Read>,
     /// The numbers of attempted and of successful restores. Commands that failed during the faults do not count.
     pub jobs: (u64, u64),
+    /// For each restored table, the nodes that added their part of the snapshot after it was published.
+    pub late_nodes: BTreeMap<TableId, BTreeSet<HostId>>,
+}
+
+impl Restored {
+    /// Records the nodes that have yet to add their part of a snapshot.
+    pub fn note_late_parts(&mut self, catch_up: &CatchUp) {
+        for (table, behind) in &catch_up.tables {
+            if catch_up.late_parts.contains_key(table) {
+                let nodes = self.late_nodes.entry(*table).or_default();
+                nodes.extend(behind.keys());
+            }
+        }
+    }
 }
 
 /// Everything that a run has recorded.

@@ -7,7 +7,7 @@
 
 use crate::bugs::InjectedBug;
 use crate::checkers::replicas_equal_after_healing::{
-    Holdings, PartitionName, clear_deletion_times,
+    Holdings, PartitionName, clear_deletion_times, with_late_parts,
 };
 use crate::checkers::{
     Violation, full_scan, only_replicas_hold, replicas_equal_after_healing, stored_hints_arrive,
@@ -714,7 +714,9 @@ fn compare_replicas(cluster: &Cluster, name: &str) -> Vec<Violation> {
             }
         }
     }
-    let placement = |(table, key): &PartitionName| {
+    let late_nodes = lock(cluster.history()).restored.late_nodes.clone();
+    let placement = |partition: &PartitionName| {
+        let (table, key) = partition;
         // A view cannot be read until it is built, so the final reads have not repaired it. They accept that
         // only if a replica is missing, which stops the build. Restored views are rebuilt by ordinary writes, and
         // are not read either.
@@ -731,10 +733,10 @@ fn compare_replicas(cluster: &Cluster, name: &str) -> Vec<Violation> {
             ConsistencyLevel::All => natural.len(),
             _ => natural.len() / 2 + 1,
         };
-        if left.len() == asked {
-            left
-        } else {
-            Vec::new()
+        match schema.and_then(|schema| late_nodes.get(&schema.id)) {
+            _ if left.len() != asked => Vec::new(),
+            Some(late) => with_late_parts(&replicas, partition, left, late),
+            None => left,
         }
     };
     violations.extend(replicas_equal_after_healing::check(&replicas, placement));

@@ -8,6 +8,7 @@
 use super::Violation;
 use quorate_data::{CellState, Entry, Row};
 use quorate_types::HostId;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Identifies a partition by its table name and encoded key.
@@ -35,6 +36,34 @@ pub fn clear_deletion_times(view_entries: &mut [Entry]) {
     }
 }
 
+fn entries_of<'a>(
+    replicas: &'a BTreeMap<HostId, Holdings>,
+    host: HostId,
+    partition: &PartitionName,
+) -> &'a [Entry] {
+    let entries = replicas
+        .get(&host)
+        .and_then(|holdings| holdings.get(partition));
+    entries.map_or_default(Vec::as_slice)
+}
+
+/// Returns those of `hosts` that must be equal in a restored table to which the `late` nodes added their part of the
+/// snapshot: these nodes, and the others that agree best, up to a majority. The rest get the part only from a repair.
+pub fn with_late_parts(
+    replicas: &BTreeMap<HostId, Holdings>,
+    partition: &PartitionName,
+    mut hosts: Vec<HostId>,
+    late: &BTreeSet<HostId>,
+) -> Vec<HostId> {
+    let all = hosts.clone();
+    let held = |host: &HostId| entries_of(replicas, *host, partition);
+    let agreeing = |host: &HostId| all.iter().filter(|other| held(other) == held(host)).count();
+    hosts.sort_by_key(|host| Reverse((late.contains(host), agreeing(host))));
+    let late_count = all.iter().filter(|host| late.contains(host)).count();
+    hosts.truncate(late_count.max(all.len() / 2 + 1));
+    hosts
+}
+
 /// Compares the replicas of each partition. `placement` returns the replicas to compare.
 pub fn check(
     replicas: &BTreeMap<HostId, Holdings>,
@@ -43,12 +72,7 @@ pub fn check(
     let every: BTreeSet<&PartitionName> = replicas.values().flat_map(BTreeMap::keys).collect();
     let mut violations = Vec::new();
     for partition in every {
-        let held = |host: &HostId| {
-            let entries = replicas
-                .get(host)
-                .and_then(|holdings| holdings.get(partition));
-            entries.map_or_default(Vec::as_slice)
-        };
+        let held = |host: &HostId| entries_of(replicas, *host, partition);
         let hosts = placement(partition);
         for pair in hosts.windows(2) {
             let [one, other] = pair else { continue };
@@ -109,6 +133,21 @@ mod tests {
         };
         assert_eq!(deleted(5, 10), deleted(5, 11));
         assert_ne!(deleted(5, 10), deleted(6, 10));
+    }
+
+    #[test]
+    fn late_part_must_be_on_its_node_and_a_majority() {
+        let violations = |fragments: [&'static [u8]; 3]| {
+            let replicas = (1..).map(host).zip(fragments.map(holding)).collect();
+            let (hosts, late) = ([1, 2, 3].map(host), BTreeSet::from([host(3)]));
+            check(&replicas, |partition| {
+                with_late_parts(&replicas, partition, hosts.to_vec(), &late)
+            })
+            .len()
+        };
+        assert_eq!(violations([b"old", b"new", b"new"]), 0);
+        assert_eq!(violations([b"new", b"old", b"new"]), 0);
+        assert_eq!(violations([b"old", b"old", b"new"]), 1);
     }
 
     #[test]
