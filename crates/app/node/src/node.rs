@@ -157,6 +157,11 @@ impl<W: World> Node<W> {
         self.0.context.is_peer_up(host)
     }
 
+    /// Returns whether a node is up, and has answered this node's recent probes.
+    pub fn is_peer_responsive(&self, host: HostId) -> bool {
+        self.0.context.peers.is_responsive(host)
+    }
+
     /// Returns whether the node accepts client requests.
     pub fn is_serving(&self) -> bool {
         self.0.context.status.is_serving()

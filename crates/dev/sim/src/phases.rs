@@ -12,7 +12,7 @@ use crate::checkers::replicas_equal_after_healing::{
 use crate::checkers::{
     Violation, full_scan, only_replicas_hold, replicas_equal_after_healing, stored_hints_arrive,
 };
-use crate::cluster::convergence::{check_converged, until};
+use crate::cluster::convergence::{check_converged, check_responsive, until};
 use crate::cluster::{Cluster, DiskCopy};
 use crate::disasters;
 use crate::disk_profile::DiskProfile;
@@ -460,7 +460,7 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
         Some(_) => MOVEMENT_TIMEOUT,
         None => CONVERGENCE_TIMEOUT,
     };
-    until(cluster, limit, what, check_converged).await?;
+    until(cluster, limit, what, check_responsive).await?;
     until(cluster, CONVERGENCE_TIMEOUT, what, check_unheld).await?;
     if cluster
         .newest_metadata()
