@@ -12,7 +12,7 @@ use crate::checkers::replicas_equal_after_healing::{
 use crate::checkers::{
     Violation, full_scan, only_replicas_hold, replicas_equal_after_healing, stored_hints_arrive,
 };
-use crate::cluster::convergence::{check_converged, check_responsive, until};
+use crate::cluster::convergence::{check_converged, until};
 use crate::cluster::{Cluster, DiskCopy};
 use crate::disasters;
 use crate::disk_profile::DiskProfile;
@@ -441,17 +441,23 @@ fn check_quiescent(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that no member holds back metadata changes, as all do for a while if they restart without a lost node.
-fn check_unheld(cluster: &Cluster) -> Result<(), String> {
-    let holds = |index: &NodeIndex| {
-        cluster
-            .node(*index)
-            .is_some_and(|node| node.holds_metadata_changes())
-    };
-    match cluster.members().into_iter().find(holds) {
-        Some(index) => Err(format!("node {index} holds back metadata changes")),
-        None => Ok(()),
+/// Checks that the faults have no more effect on requests. Members hold back metadata changes for a while if they restart
+/// without a lost node, and one whose links have recovered can give up on its peers until they answer its probes.
+fn check_unhindered(cluster: &Cluster) -> Result<(), String> {
+    let members = cluster.members();
+    for index in &members {
+        let Some(node) = cluster.node(*index) else {
+            continue;
+        };
+        if node.holds_metadata_changes() {
+            return Err(format!("node {index} holds back metadata changes"));
+        }
+        let is_silent = |other: &&NodeIndex| !node.is_peer_responsive(cluster.host(**other));
+        if let Some(other) = members.iter().find(is_silent) {
+            return Err(format!("node {other} is silent for node {index}"));
+        }
     }
+    Ok(())
 }
 
 async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<(), String> {
@@ -460,8 +466,8 @@ async fn converge(cluster: &Cluster, operator: Option<&mut Operator>) -> Result<
         Some(_) => MOVEMENT_TIMEOUT,
         None => CONVERGENCE_TIMEOUT,
     };
-    until(cluster, limit, what, check_responsive).await?;
-    until(cluster, CONVERGENCE_TIMEOUT, what, check_unheld).await?;
+    until(cluster, limit, what, check_converged).await?;
+    until(cluster, CONVERGENCE_TIMEOUT, what, check_unhindered).await?;
     if cluster
         .newest_metadata()
         .is_some_and(|known| lacks_nodes(&known))

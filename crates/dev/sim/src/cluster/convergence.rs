@@ -1,7 +1,6 @@
 //! Waits for the nodes to agree on membership and metadata.
 
 use super::{Cluster, host_id};
-use crate::plan::NodeIndex;
 use quorate_cluster::Metadata;
 use quorate_node::{Condition, Node};
 use quorate_request::Frontend;
@@ -83,21 +82,6 @@ pub(crate) fn check_converged(cluster: &Cluster) -> Result<(), String> {
     epochs.dedup();
     if epochs.len() > 1 {
         return Err(format!("epochs differ: {epochs:?}"));
-    }
-    Ok(())
-}
-
-/// Like [`check_converged`], but no member may be silent for another. A node whose links have just recovered can still
-/// give up on its silent peers for a moment.
-pub(crate) fn check_responsive(cluster: &Cluster) -> Result<(), String> {
-    check_converged(cluster)?;
-    let members = cluster.members();
-    for index in &members {
-        let node = cluster.node(*index).ok_or("a member is not running")?;
-        let is_silent = |other: &&NodeIndex| !node.is_peer_responsive(cluster.host(**other));
-        if let Some(other) = members.iter().find(is_silent) {
-            return Err(format!("node {other} is silent for node {index}"));
-        }
     }
     Ok(())
 }
