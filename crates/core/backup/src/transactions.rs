@@ -268,14 +268,20 @@ fn remove_later(entries: &mut Vec<Entry>, last_micros: u64) -> Result<bool, Corr
 /// Returns the decided proposal that supersedes a restored partition's Paxos state, if that is open.
 ///
 /// A lock or a commit record is dropped: it names the tables from which the snapshot was taken, and its transaction had
-/// ended by then. Undecided rows are applied, because they may have been chosen. If they were left to the first Paxos
-/// round, they would appear in the table's new feed.
+/// ended by then. An undecided proposal is dropped with its outcomes, because the original table may never apply it,
+/// and no client has seen its rows unless a replica has applied them. The caller first completes those that are
+/// [partly applied](is_partly_applied).
 pub fn close_paxos_state(stored: &Mutation) -> Option<Mutation> {
-    let accepted = proposals_in(stored).find(|accepted| {
+    let mut accepted = proposals_in(stored).find(|accepted| {
         let state = accepted.transactions.as_deref();
         state.is_some_and(TransactionState::is_open) || has_undecided_rows(accepted)
     })?;
-    let mut proposal = Proposal {
+    if !accepted.is_decided {
+        accepted.evaluated.clear();
+        accepted.reproposed.clear();
+        accepted.transactions.as_mut()?.results.0.clear();
+    }
+    let proposal = Proposal {
         ballot: Ballot {
             micros: accepted.ballot.micros.saturating_add(1),
             ..accepted.ballot
@@ -290,10 +296,6 @@ pub fn close_paxos_state(stored: &Mutation) -> Option<Mutation> {
             ..*state
         }),
     };
-    if !accepted.is_decided {
-        proposal.rows.entries = accepted.entries;
-        proposal.rows.remove_changes();
-    }
     Some(proposal.decided())
 }
 

@@ -2,9 +2,9 @@
 
 use super::*;
 use quorate_data::key::row_suffix;
-use quorate_data::paxos_state::{Lock, PaxosInstance, Record};
+use quorate_data::paxos_state::{KeptResult, Lock, LwtOutcome, PaxosInstance, Record};
 use quorate_data::{Cell, CellState, ColumnId};
-use quorate_types::HostId;
+use quorate_types::{HostId, NowInSeconds};
 use uuid::Uuid;
 
 const RESTORED: TableId = TableId(Uuid::from_u128(1));
@@ -203,7 +203,7 @@ fn streamed_partition_loses_the_cells_of_later_transactions() {
 }
 
 #[test]
-fn restored_state_loses_its_lock_and_records_and_applies_its_undecided_rows() {
+fn restored_state_loses_its_lock_and_records_and_undecided_proposal() {
     assert_eq!(close_paxos_state(&state_only(&round(RESTORED, 50))), None);
     let mut locked = round(RESTORED, 50);
     let state = locked.transactions.as_mut().unwrap();
@@ -219,10 +219,18 @@ fn restored_state_loses_its_lock_and_records_and_applies_its_undecided_rows() {
             datacenter: None,
         },
     });
-    for (stored, entries) in [
-        (locked.undecided(), locked.rows.entries.clone()),
-        (round(RESTORED, 50).undecided(), locked.rows.entries.clone()),
-        (state_only(&commit(50, PLANNED)), Vec::new()),
+    let (mut in_flight, request) = (round(RESTORED, 50), TransactionState::NEW.abort_bound);
+    in_flight.evaluated.push((request, LwtOutcome::Applied));
+    in_flight.reproposed.push((request, LwtOutcome::Applied));
+    in_flight.transactions.as_mut().unwrap().results.0 = vec![KeptResult {
+        request,
+        now: NowInSeconds(0),
+        rows: Vec::new(),
+    }];
+    for stored in [
+        locked.undecided(),
+        in_flight.undecided(),
+        state_only(&commit(50, PLANNED)),
     ] {
         let merged = stored.clone().merge(close_paxos_state(&stored).unwrap());
         let accepted = proposals_in(&merged).next().unwrap();
@@ -231,7 +239,8 @@ fn restored_state_loses_its_lock_and_records_and_applies_its_undecided_rows() {
             round(RESTORED, 50).transactions.map(Box::new)
         );
         assert!(accepted.is_decided);
-        assert_eq!(merged.entries.split_last().unwrap().1, entries);
+        assert_eq!(accepted.outcome_of(request), None);
+        assert_eq!(merged.entries.len(), 1, "only the Paxos state is stored");
         assert_eq!(close_paxos_state(&merged), None);
     }
 }

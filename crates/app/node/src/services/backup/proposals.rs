@@ -1,4 +1,4 @@
-//! Completes the writes to a transactional table of which a backup would otherwise have only a part.
+//! Completes the writes to a transactional table of which a backup or a restore would otherwise have only a part.
 //!
 //! A write whose outcome is unknown may have been applied by a single replica, from which a repair has copied some
 //! rows. If that replica's snapshot cannot be read, one of the others has the whole write as an undecided proposal.
@@ -57,7 +57,7 @@ pub(super) async fn has_undecided_write<W: World>(
 }
 
 /// Applies the undecided proposal in a partition's Paxos state on this node, if a host of `session` has a part of it.
-async fn complete_proposal<W: World>(
+pub(super) async fn complete_proposal<W: World>(
     session: &RepairSession<'_, W>,
     state: &Mutation,
 ) -> Result<(), BackupError> {

@@ -4,6 +4,7 @@ use super::Step;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::services::backup::BackupError;
+use crate::services::backup::proposals::complete_proposal;
 use crate::services::repair::session::{RepairSession, RepairTrigger};
 use quorate_backup::close_paxos_state;
 use quorate_cluster::{Metadata, ReplicaSet, StagingTable};
@@ -177,6 +178,7 @@ impl<W: World> Step<'_, W> {
 
     /// Overwrites the Paxos state that has a lock, a commit record or undecided rows. The drain needs only majorities, so
     /// another replica may have exported such state, and the repair has copied it to all. Each replica writes the same.
+    /// Rows that were left to the first Paxos round would appear in the table's new feed.
     async fn close_paxos_states(&self, table: &StagingTable) -> Result<(), BackupError> {
         let (context, replica) = (
             self.worker.context(),
@@ -189,11 +191,20 @@ impl<W: World> Step<'_, W> {
             PAGE_BYTES,
         );
         command.purge_before_secs = 0;
+        let local = RepairSession {
+            comparer: &self.worker.service.comparer,
+            table: table.id,
+            epoch: self.metadata.epoch,
+            hosts: vec![context.me()],
+            read_only: Vec::new(),
+            trigger: RepairTrigger::Restore,
+        };
         loop {
             let page = context.engine().read(command.clone()).await?;
             let mut closed = Vec::new();
             for partition in page.partitions {
                 let state = Mutation::of_copy(table.id, self.state.attempt, partition);
+                complete_proposal(&local, &state).await?;
                 closed.extend(close_paxos_state(&state).map(Into::into));
             }
             replica.apply_all(closed).await?;
