@@ -12,17 +12,22 @@ INTERVAL = 5
 GROWTH_MAX = 1.15
 # Shorter periods end before the caches are full and the first changes have expired.
 JUDGED_SECONDS_MIN = 20 * 60
+# These files are larger than the tables, and would hide their growth.
+PREALLOCATED = ("commitlog", "spare")
 
 
-def mebibytes_of_files(directory: Path) -> float:
-    """Counts the hard links of a snapshot once."""
-    blocks = {}
+def mebibytes_of_files(directory: Path) -> tuple[float, float]:
+    """Returns the sizes of the preallocated files and of the others. Counts the hard links of a snapshot once."""
+    preallocated: dict[int, int] = {}
+    others: dict[int, int] = {}
     for parent, _, names in directory.walk():
         for name in names:
             with suppress(FileNotFoundError):
-                status = (parent / name).stat()
+                path = parent / name
+                blocks = preallocated if path.relative_to(directory).parts[0] in PREALLOCATED else others
+                status = path.stat()
                 blocks[status.st_ino] = status.st_blocks
-    return sum(blocks.values()) / 2048
+    return sum(preallocated.values()) / 2048, sum(others.values()) / 2048
 
 
 class Footprint(threading.Thread):
@@ -30,13 +35,13 @@ class Footprint(threading.Thread):
         super().__init__(daemon=True)
         self.pid = pid
         self.directory = directory
-        self.samples: list[tuple[float, float, float]] = []
+        self.samples: list[tuple[float, float, float, float]] = []
         self.stopping = threading.Event()
 
     def run(self) -> None:
         while not self.stopping.wait(INTERVAL):
             [kibibytes] = re.findall(r"RssAnon:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text())
-            self.samples.append((time.monotonic(), int(kibibytes) / 1024, mebibytes_of_files(self.directory)))
+            self.samples.append((time.monotonic(), int(kibibytes) / 1024, *mebibytes_of_files(self.directory)))
 
     def stop(self) -> None:
         self.stopping.set()
@@ -47,7 +52,7 @@ class Footprint(threading.Thread):
         times, *series = zip(*(sample for sample in self.samples if sample[0] >= since), strict=True)
         is_judged = times[-1] - times[0] >= JUDGED_SECONDS_MIN
         growth = []
-        for name, values in zip(("memory", "files"), series, strict=True):
+        for name, values in zip(("memory", "preallocated files", "other files"), series, strict=True):
             middle = len(values) // 2
             earlier, later = statistics.median(values[:middle]), statistics.median(values[middle:])
             print(f"{name}: {earlier:.0f} MiB, then {later:.0f} MiB; at most {max(values):.0f} MiB")

@@ -216,8 +216,8 @@ class LongRun:
             for k, serials in worker.changes().items():
                 missing = serials - delivered[worker.table][k]
                 assert not missing, f"the feed of {worker.table} lacks the writes {missing} to partition {k}"
-        viewed = [{name: row[name] for name in ("k", "c", "version")} for row in tables["items"]]
-        assert_same("the view", self.rows_of("shop.by_version"), viewed)
+        viewed = [{name: row[name] for name in ("k", "c", "version", "status")} for row in tables["items"]]
+        assert_same("the view", self.rows_of("shop.by_status"), viewed)
         self.nodes.admin("backup", "run", "main")
         self.nodes.admin("backup", "verify", "main", "--deep")
         self.nodes.admin("restore", "main", "shop", "--as", "restored")

@@ -14,15 +14,18 @@ from cassandra.protocol import ErrorMessage, ServerError
 FEED = "cdc = {'enabled': true, 'ttl': 300}"
 SCHEMA = [
     "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3}",
-    f"""CREATE TABLE shop.items (k int, c int, version bigint, note text, PRIMARY KEY (k, c))
+    f"""CREATE TABLE shop.items (k int, c int, version bigint, status int, note text, PRIMARY KEY (k, c))
         WITH gc_grace_seconds = 120 AND {FEED}""",
-    """CREATE MATERIALIZED VIEW shop.by_version AS SELECT k, c, version FROM shop.items
-        WHERE version IS NOT NULL AND k IS NOT NULL AND c IS NOT NULL PRIMARY KEY (version, k, c)""",
+    """CREATE MATERIALIZED VIEW shop.by_status AS SELECT k, c, version, status FROM shop.items
+        WHERE status IS NOT NULL AND k IS NOT NULL AND c IS NOT NULL PRIMARY KEY ((status, k), c)
+        WITH gc_grace_seconds = 120""",
     f"""CREATE TABLE shop.accounts (k int PRIMARY KEY, balance bigint, payments bigint)
         WITH transactional_mode = 'full' AND {FEED}""",
 ]
 PARTITIONS = 1000
 ROWS = 10
+# The view's key has few values, because stale entries that no query meets stay for up to a week.
+STATUSES = (0, 1, 2)
 ACCOUNTS = 50
 BALANCE = 1000
 ALL_ACCOUNTS = ", ".join(map(str, range(ACCOUNTS)))
@@ -73,21 +76,24 @@ class Writer(Worker):
         self.possible: dict[tuple[int, int], set[int | None]] = {(k, c): {None} for k in self.keys for c in range(ROWS)}
         self.version = number << 40
         self.acknowledged: defaultdict[int, set[int]] = defaultdict(set)
-        self.insert = session.prepare("INSERT INTO shop.items (k, c, version, note) VALUES (?, ?, ?, ?)")
+        self.insert = session.prepare("INSERT INTO shop.items (k, c, version, status, note) VALUES (?, ?, ?, ?, ?)")
         self.delete_row = session.prepare("DELETE FROM shop.items WHERE k = ? AND c = ?")
         self.delete_partition = session.prepare("DELETE FROM shop.items WHERE k = ?")
         self.select = session.prepare("SELECT c, version, note FROM shop.items WHERE k = ?")
-        self.select_view = session.prepare("SELECT k, c FROM shop.by_version WHERE version = ?")
+        self.select_view = session.prepare(
+            f"SELECT version, status FROM shop.by_status WHERE status IN {STATUSES} AND k = ? AND c = ?"
+        )
 
     def step(self) -> None:
         k, c, choice = self.random.choice(self.keys), self.random.randrange(ROWS), self.random.random()
         if choice < 0.7:
             self.version += 1
-            self.write(self.insert.bind((k, c, self.version, note_of(self.version))), [(k, c)], self.version)
+            status = self.random.choice(STATUSES)
+            self.write(self.insert.bind((k, c, self.version, status, note_of(self.version))), [(k, c)], self.version)
             self.acknowledged[k].add(self.version)
             if choice < 0.05:
-                found = [tuple(row.values()) for row in self.session.execute(self.select_view, [self.version])]
-                assert found == [(k, c)], f"the view has {found} for version {self.version} of row {k, c}"
+                found = [tuple(row.values()) for row in self.session.execute(self.select_view, [k, c])]
+                assert found == [(self.version, status)], f"the view has {found} for row {k, c}, not {self.version}"
         elif choice < 0.78:
             self.write(self.delete_row.bind((k, c)), [(k, c)], None)
         elif choice < 0.8:
