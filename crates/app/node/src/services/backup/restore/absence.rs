@@ -10,7 +10,7 @@ use quorate_types::{Epoch, HostId, Monotonic};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A node that is up is left out after this time without progress.
+/// A node that is up is left out after this time without progress. Each such exclusion doubles it.
 const STALL: Duration = Duration::from_mins(1);
 /// A node that is cut off is left out after this time. The links also report nodes that are only busy for a moment.
 const CUT_OFF: Duration = Duration::from_secs(3);
@@ -29,6 +29,8 @@ pub(in crate::services::backup) struct StallWatch {
     nodes: BTreeMap<HostId, (Option<Done>, Monotonic)>,
     /// The time since which each node has been seen to be cut off.
     cut_off: BTreeMap<HostId, Monotonic>,
+    /// The number of times that this node has left out stalled nodes.
+    exclusions: u32,
 }
 
 impl StallWatch {
@@ -65,7 +67,8 @@ impl StallWatch {
         if done.is_some() && done != seen.0 {
             *seen = (done, now);
         }
-        now.since(seen.1) >= STALL
+        // Leaving out a node can take another back. With a fixed limit, two slow or failing nodes would take turns forever.
+        now.since(seen.1) >= STALL.saturating_mul(2_u32.saturating_pow(self.exclusions))
     }
 }
 
@@ -104,11 +107,12 @@ pub(super) async fn leave_out_failed<W: World>(
     let cut_off: BTreeSet<HostId> = hosts
         .filter(|host| context.links.is_cut_off(metadata, *host))
         .collect();
-    stalled.extend(lock(&worker.stalls).observe_cuts(&cut_off, context.now()));
+    let cut_off = lock(&worker.stalls).observe_cuts(&cut_off, context.now());
     // A node loads a backup by itself, but the replicas of a snapshot must reach one another.
     let needs_peers = matches!(source, RestoreSource::Snapshot { .. });
     let has_failed = |host| {
         stalled.contains(&host)
+            || cut_off.contains(&host)
             || !context.is_peer_up(host)
             || needs_peers && context.silence.is_hung(host)
     };
@@ -124,7 +128,9 @@ pub(super) async fn leave_out_failed<W: World>(
         absent,
         now_secs: worker.service.log.now_secs(),
     };
-    Ok(worker.service.log.commit(change).await? != Change::None)
+    let has_changed = worker.service.log.commit(change).await? != Change::None;
+    lock(&worker.stalls).exclusions += u32::from(has_changed && !stalled.is_empty());
+    Ok(has_changed)
 }
 
 #[cfg(test)]
@@ -143,5 +149,16 @@ mod tests {
         assert!(!watch.observe(slow, Some((1, 2)), later));
         assert!(watch.observe(stuck, Some((1, 1)), later));
         assert!(watch.observe(mute, None, later));
+    }
+
+    #[test]
+    fn each_exclusion_doubles_the_time_that_a_node_gets() {
+        let (host, start) = (HostId(Uuid::nil()), Monotonic::default());
+        let mut watch = StallWatch {
+            exclusions: 2,
+            ..StallWatch::default()
+        };
+        let stalls = [0, 3, 4].map(|times| watch.observe(host, None, start.after(STALL * times)));
+        assert_eq!(stalls, [false, false, true]);
     }
 }
