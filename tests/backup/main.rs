@@ -9,6 +9,7 @@ mod choice;
 mod damage;
 mod datacenters;
 mod encryption_at_rest;
+mod keys;
 mod large_schema;
 mod majority;
 mod model;

@@ -31,6 +31,7 @@ pub(crate) mod peer_calls;
 pub(crate) mod peers;
 pub(crate) mod probes;
 pub(crate) mod published;
+mod restores;
 pub(crate) mod row_parts;
 pub(crate) mod runs;
 pub(crate) mod service_levels;
@@ -110,6 +111,7 @@ pub(crate) struct NodeContext<W: World> {
     pub(crate) service_levels: Arc<service_levels::ServiceLevelGate<W>>,
     pub(crate) lag: lag::Lag<W>,
     pub(crate) runs: runs::Runs,
+    pub(crate) last_restore: restores::LastRestore,
     pub(crate) loss_store: losses::LossStore,
     pub(crate) superseded_log: superseded_log::SupersededLog,
     pub(crate) tasks: tasks::TaskRegistry,
@@ -157,6 +159,7 @@ impl<W: World> NodeContext<W> {
             lag: lag::Lag::new(&world, &cluster, &fence),
             forwarding: forwarding::Forwarding::new(&cluster.peek(), fence.incarnation),
             runs: runs::Runs::default(),
+            last_restore: restores::LastRestore::new(&cluster.peek(), world.monotonic()),
             namesakes: namesakes::Namesakes::default(),
             markers: markers::Markers::default(),
             loss_store: losses::LossStore::load(&world, &cluster.peek(), cluster.me()),
@@ -190,6 +193,7 @@ impl<W: World> NodeContext<W> {
     pub(crate) fn store_metadata(&self, metadata: Metadata) {
         self.lag.on_metadata(&metadata);
         self.forwarding.on_metadata(&metadata);
+        self.last_restore.on_metadata(&metadata, self.now());
         self.live.update(&metadata);
         self.cluster.store_metadata(metadata);
         self.lag.wake_repair();

@@ -458,6 +458,14 @@ impl BackupState {
         })
     }
 
+    /// Returns the last successful restore that began no later than `epoch`, with its job's ID. A restored table's
+    /// truncation epoch is at least that ID.
+    pub fn last_restore_until(&self, epoch: Epoch) -> Option<(Epoch, &FinishedJob)> {
+        let mut jobs = self.history.range(..=epoch).rev();
+        jobs.find(|(_, job)| job.kind == Task::RESTORE && job.outcome == JobOutcome::Succeeded)
+            .map(|(id, job)| (*id, &**job))
+    }
+
     /// Returns the current attempt of the running restore.
     pub fn restore_attempt(&self) -> Option<Epoch> {
         self.restore().map(|(.., state)| state.attempt)
@@ -582,6 +590,8 @@ impl SavedTable {
 }
 
 impl Task {
+    const RESTORE: &str = "restore";
+
     /// In place of an ID, selects the newest backup of each table for verification.
     pub const NEWEST: &str = "newest";
 
@@ -592,7 +602,7 @@ impl Task {
             Self::Verify { .. } => "verify",
             Self::Prune { .. } => "prune",
             Self::Delete { .. } => "delete",
-            Self::Restore { .. } => "restore",
+            Self::Restore { .. } => Self::RESTORE,
         }
     }
 

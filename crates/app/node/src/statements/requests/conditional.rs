@@ -3,7 +3,7 @@
 use super::Request;
 use super::guardrails::Guardrails;
 use super::report::RequestReporter;
-use super::request_ids::id_of_key;
+use super::request_ids::{check_key_follows_restores, id_of_key};
 use super::row_limit::{RowSizeCheck, StatementInput};
 use crate::World;
 use crate::context::NodeContext;
@@ -139,6 +139,7 @@ impl<W: World> ConditionalRunner<W> {
             &serial.instance,
             &own,
         )?;
+        check_key_follows_restores(&self.context, request, [table.id])?;
         let kind = RequestKind::Write {
             now: request.now,
             now_millis: request.now_millis,

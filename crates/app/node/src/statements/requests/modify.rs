@@ -4,6 +4,7 @@ use super::Request;
 use super::guardrails::Guardrails;
 use super::images::{ImageReader, needs_images};
 use super::report::RequestReporter;
+use super::request_ids::check_key_follows_restores;
 use super::route::key_not_supported;
 use super::row_limit::RowSizeCheck;
 use super::write_room::WriteRoom;
@@ -180,6 +181,8 @@ impl<W: World> WriteRunner<W> {
             }
             check_id(id, self.context.clock.unix_micros())
                 .map_err(|refused| RequestError::Invalid(refused.to_string()))?;
+            let tables = increments.iter().map(|increment| increment.table);
+            check_key_follows_restores(&self.context, request, tables)?;
         }
         if let Some(sampling) = self.writer.row_limit.sample(&mutations) {
             Box::pin(self.row_sizes.check_rows(request, &mutations, sampling)).await?;

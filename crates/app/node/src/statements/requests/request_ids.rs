@@ -1,10 +1,13 @@
 //! Derives the IDs by which the replicas recognize another attempt of a client's request.
 
+use super::Request;
+use crate::World;
+use crate::context::NodeContext;
 use crate::services::lwt::{ClientRequestId, Statements, to_wire_statements};
-use quorate_data::counter::operation::{InvalidOperationId, check_id};
+use quorate_data::counter::operation::{AHEAD_MAX_MICROS, InvalidOperationId, check_id, named_at};
 use quorate_data::paxos_state::{PaxosInstance, RequestId, request_uuid};
 use quorate_request::Options;
-use quorate_types::RequestError;
+use quorate_types::{RequestError, TableId};
 use uuid::Uuid;
 
 /// Returns the request id for the client's idempotency key, if any. The id also covers the statements, so
@@ -25,6 +28,47 @@ pub(super) fn id_of_key(
         was_sent: operation.is_repeated || operation.may_repeat_silently && !operation.is_first,
         is_key: true,
     }))
+}
+
+/// Refuses an idempotency key that is older than the restore of one of the request's tables. The restored rows may
+/// include an earlier attempt, of which the new table has no record.
+pub(super) fn check_key_follows_restores<W: World>(
+    context: &NodeContext<W>,
+    request: &Request<'_>,
+    tables: impl IntoIterator<Item = TableId>,
+) -> Result<(), RequestError> {
+    let Some(operation) = request.options.operation else {
+        return Ok(());
+    };
+    let Some(mut micros) = named_at(operation.id) else {
+        return Ok(());
+    };
+    if operation.is_repeated {
+        // The earlier attempt may have preceded the time in its key.
+        micros = micros.saturating_sub(AHEAD_MAX_MICROS);
+    }
+    let metadata = &request.metadata;
+    let restored = tables
+        .into_iter()
+        .filter_map(|id| metadata.keyspaces.table_by_id(id))
+        .find(|table| {
+            let before = context
+                .last_restore
+                .restored_before(&context.clock, metadata, table);
+            before.is_some_and(|before| micros < before)
+        });
+    let Some(table) = restored else {
+        return Ok(());
+    };
+    if operation.may_be_retry() {
+        request.recorder.may_take_effect();
+    }
+    Err(RequestError::Invalid(format!(
+        "idempotency key {} may be older than a restore of {}, which keeps no record of earlier attempts; check the \
+         rows before you repeat the write with a new key",
+        operation.id,
+        table.full_name()
+    )))
 }
 
 /// Returns the ID of the request that has this `name` and these statements.

@@ -6,7 +6,7 @@ mod repetition;
 use super::conditional::forwarded_text_bytes;
 use super::guardrails::Guardrails;
 use super::report::RequestReporter;
-use super::request_ids::id_of_key;
+use super::request_ids::{check_key_follows_restores, id_of_key};
 use super::row_limit::{RowSizeCheck, StatementInput};
 use super::{ReadResult, Request};
 use crate::World;
@@ -155,6 +155,8 @@ impl<W: World> TransactionRunner<W> {
                 let (options, now_micros) = (request.options, self.context.clock.unix_micros());
                 let client_id = id_of_key(options, now_micros, &primary.instance, &own)?
                     .or_else(|| id_of_timestamp(options, now_micros, &primary.instance, &own));
+                let tables = members.iter().map(|member| member.instance.table);
+                check_key_follows_restores(&self.context, request, tables)?;
                 let commit = Commit {
                     attempt: None,
                     now: request.now,
