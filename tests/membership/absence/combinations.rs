@@ -331,6 +331,37 @@ fn undrop_reports_the_corrupt_snapshot_of_a_running_node() -> anyhow::Result<()>
 
 #[test]
 #[ignore = "release tier: process"]
+fn partial_restore_reports_the_transactional_rows_of_an_absent_node() -> anyhow::Result<()> {
+    with_cluster(without_hints(3), async |cluster| {
+        let keyspace = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+        for text in [
+            keyspace,
+            &format!("{TABLE} WITH transactional_mode = 'full'"),
+        ] {
+            change(cluster, text).await?;
+        }
+        insert(cluster, 1, 0..ROWS.into()).await?;
+        cluster
+            .admin(1, &["snapshot", "create", "s", "shop"])
+            .await?;
+        cluster.stop(3).await?;
+        cluster.wait_until_ready().await?;
+        let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
+        let mut command = vec!["restore", "--snapshot", "s", "shop", "--as", "copy"];
+        command.extend(["--replication", replication]);
+        fails_with(cluster.admin(1, &command).await, "never gets their rows")?;
+        command.push("--allow-partial");
+        cluster.admin(1, &command).await?;
+        cluster.start(3)?;
+        cluster.wait_until_ready().await?;
+        wait_until_caught_up(cluster).await?;
+        let verify = ["verify", "copy", "--repair"];
+        fails_with(cluster.admin(1, &verify).await, "NOT VERIFIED")
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
 fn undrop_fails_if_the_only_snapshot_stays_unreadable() -> anyhow::Result<()> {
     with_cluster(without_hints(1), async |cluster| {
         let keyspace = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";

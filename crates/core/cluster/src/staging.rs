@@ -18,7 +18,7 @@ pub struct LostPart {
     pub range: TokenRange,
     /// Its replicas at the time of the snapshot.
     pub replicas: ReplicaSet,
-    /// Those that have left since, or cannot read their part.
+    /// Those that have left since, cannot read their part, or may not add it later.
     pub hosts: BTreeSet<HostId>,
 }
 
@@ -90,6 +90,12 @@ impl Topology<'_> {
     }
 }
 
+impl StagingTable {
+    pub(crate) fn is_transactional(&self) -> bool {
+        self.options.transactional_mode != TransactionalMode::Off
+    }
+}
+
 impl BackupState {
     /// Returns the schemas with which the engine stores the staging tables. Their columns are placeholders, because
     /// the engine interprets columns only for indexes.
@@ -110,8 +116,12 @@ impl BackupState {
     }
 
     /// Returns the parts of a snapshot that the running restore of the `published` tables has not used, and that no node
-    /// will add later.
-    pub fn lost_parts(&self, published: Topology<'_>) -> Vec<LostPart> {
+    /// will add later. The restore has gone on without the nodes in `left_out`.
+    pub fn lost_parts(
+        &self,
+        published: Topology<'_>,
+        left_out: &BTreeSet<HostId>,
+    ) -> Vec<LostPart> {
         let Some((_, plan, state)) = self.restore() else {
             return Vec::new();
         };
@@ -134,9 +144,19 @@ impl BackupState {
                     || table.missing_on.contains(host)
                         && !catalog.catch_up.is_behind(table.source, *host)
             };
+            let was_read = |host| {
+                owners.contains(&host)
+                    && !table.missing_on.contains(&host)
+                    && !left_out.contains(&host)
+            };
             for (range, replicas) in catalog.topology().ranges_by_id(table.source) {
+                // Late parts omit the rows of transactions, so only a partial restore can lack those.
+                let lacks_transactions =
+                    table.is_transactional() && !replicas.intersects_global_quorums(was_read);
                 let hosts = replicas.natural.iter().map(|replica| replica.host_id);
-                let hosts: BTreeSet<HostId> = hosts.filter(is_lost).collect();
+                let hosts: BTreeSet<HostId> = hosts
+                    .filter(|host| is_lost(host) || lacks_transactions && !was_read(*host))
+                    .collect();
                 if !hosts.is_empty() {
                     parts.push(LostPart {
                         table: table.id,
@@ -154,9 +174,7 @@ impl BackupState {
     pub fn is_staging_transactional(&self, id: TableId) -> bool {
         let restore = self.restore();
         let mut tables = restore.iter().flat_map(|(.., state)| &state.tables);
-        tables.any(|table| {
-            table.id == id && table.options.transactional_mode != TransactionalMode::Off
-        })
+        tables.any(|table| table.id == id && table.is_transactional())
     }
 
     /// Returns whether a user table, a view or a staging table has this ID.

@@ -120,7 +120,9 @@ impl LossStore {
         metadata: &Metadata,
         next: &Metadata,
     ) -> Result<(), BlobError> {
-        let parts = metadata.backups.lost_parts(next.topology());
+        let parts = metadata
+            .backups
+            .lost_parts(next.topology(), &metadata.catch_up.left_out);
         if parts.is_empty() {
             return Ok(());
         }

@@ -120,9 +120,14 @@ impl BackupState {
         if needed.is_empty() {
             return Ok(());
         }
+        let exception = if tables.iter().any(StagingTable::is_transactional) {
+            "; a transactional table never gets their rows"
+        } else {
+            ""
+        };
         invalid(format!(
             "too few replicas that have the snapshot are up; start {}, or use --allow-partial to restore the other rows \
-             now and theirs when they return",
+             now and theirs when they return{exception}",
             topology.nodes.addresses_of(&needed)
         ))
     }

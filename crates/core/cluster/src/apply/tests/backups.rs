@@ -925,3 +925,65 @@ fn every_late_part_is_loaded_even_if_no_replica_stays_up_to_date() {
     });
     assert_eq!(needs_no_source, [false, true, false]);
 }
+
+#[test]
+fn only_tables_since_a_successful_restore_can_have_restored_writes() {
+    let mut cluster = Cluster::new();
+    cluster.create_table("other");
+    begin_undrop(&mut cluster);
+    cluster.finish_job(JobOutcome::Failed);
+    assert!(
+        cluster
+            .0
+            .backups
+            .last_restore_until(cluster.0.epoch)
+            .is_none()
+    );
+    cluster.undrop(&options("k.t", None)).unwrap();
+    let job = cluster.0.epoch;
+    assert!(leave_out(&mut cluster, &[3]));
+    assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+    let restore_of = |cluster: &Cluster, name| {
+        let truncated = testing::table(&cluster.0, name).truncated;
+        cluster
+            .0
+            .backups
+            .last_restore_until(truncated)
+            .map(|(id, _)| id)
+    };
+    assert_eq!(restore_of(&cluster, "t"), Some(job));
+    assert_eq!(restore_of(&cluster, "other"), None);
+    cluster.apply(&cluster.truncation());
+    assert_eq!(restore_of(&cluster, "t"), Some(job));
+}
+
+#[test]
+fn transactions_that_only_an_absent_node_has_are_a_lost_part() {
+    let [first, _, third] = [1, 2, 3].map(|number| current_node(number).host_id);
+    for (is_transactional, lacks_first, expected) in [
+        (true, true, BTreeSet::from([first, third])),
+        (true, false, BTreeSet::new()),
+        (false, true, BTreeSet::from([first])),
+    ] {
+        let mut cluster = Cluster::new();
+        begin_undrop(&mut cluster);
+        assert!(leave_out(&mut cluster, &[3]));
+        let (mut backups, left_out) = (
+            cluster.0.backups.clone(),
+            cluster.0.catch_up.left_out.clone(),
+        );
+        assert_eq!(cluster.finish_restore(), JobOutcome::Succeeded);
+        let (job, _, state) = backups.restore().unwrap();
+        let mut state = state.clone();
+        state.tables[0]
+            .missing_on
+            .extend(lacks_first.then_some(first));
+        if is_transactional {
+            state.tables[0].options.transactional_mode = TransactionalMode::Full;
+        }
+        backups.set_restore_state(job, state);
+        let parts = backups.lost_parts(cluster.0.topology(), &left_out);
+        let hosts: BTreeSet<_> = parts.into_iter().flat_map(|part| part.hosts).collect();
+        assert_eq!(hosts, expected);
+    }
+}
