@@ -7,7 +7,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo dev tour server test test-programs test-optimized other-targets test-release qualify check build kafka optimized install package image arm64 dist kubernetes upgrade endurance long-run style verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
+.PHONY: help demo dev tour server test test-programs test-optimized other-targets test-release qualify check build kafka optimized install package image arm64 dist kubernetes upgrade endurance long-run style verify bench budget compare figures soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
 IN_MIRROR := scripts/mirror.sh
@@ -150,6 +150,11 @@ compare: optimized ## Quorate and Cassandra under the same requests (several hou
 	@$(IN_MIRROR) bash -c 'QUORATE_BENCH_BIN=$(DIST)/quorate exec \
 		cargo bench --profile dev --config profile.dev.package.quorate-benches.opt-level=2 \
 		--workspace --bench compare -- $(SECTIONS)'
+
+figures: rocksdb ## the figures of docs/performance.md (several hours), or some: STEPS="feed views"; QUORATE_BIN skips the build
+	@$(call accept,STEPS PGO)scripts/setup.sh cassandra latte test java
+	@[ -n "$$QUORATE_BIN" ] || $(MAKE) --no-print-directory package
+	@$(IN_MIRROR) bash -c 'exec benches/figures.sh "$${QUORATE_BIN:-$(DIST)/quorate}" $(STEPS)'
 
 soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to; WORKLOAD=transactions or feeds runs only that workload
 	@$(IN_MIRROR) scripts/soak.sh $(or $(SEEDS),10000..20000) $(WORKLOAD)
