@@ -114,7 +114,9 @@ fn bytes_sent() -> anyhow::Result<u64> {
 
 /// Measures repair of three replicas: when they are in sync, and after one has lost all rows.
 fn repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
-    let mut cluster = loaded(runtime, 3, 0..rows_in(SMALL_MB), Duration::ZERO, &[])?;
+    // A fenced node waits for this timeout before it repairs itself.
+    let settings = ["write_timeout_ms=5000"];
+    let mut cluster = loaded(runtime, 3, 0..rows_in(SMALL_MB), Duration::ZERO, &settings)?;
     let before = cluster.cpu()?;
     cluster.admin(1, "repair")?;
     let each = cluster.cpu()?.saturating_sub(before) / 3;
@@ -123,33 +125,28 @@ fn repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Res
         "comparing 1 GB, CPU time of each replica",
         format!("{per_gigabyte:.2?}"),
     );
-    for (by, who) in [(3, "by itself"), (1, "by another replica")] {
-        cluster.stop(Stop::Clean)?;
-        // Use the files of a node that never had the table.
-        let mut empty = Cluster::start(1, &["stop_delay_ms=0"])?;
-        runtime.block_on(empty.wait_until_ready())?;
-        empty.stop(Stop::Clean)?;
-        for folder in ["rocksdb", "commitlog"] {
-            let lost = cluster.folder().join("node3/data").join(folder);
-            std::fs::remove_dir_all(&lost)?;
-            std::fs::rename(empty.folder().join("node1/data").join(folder), lost)?;
-        }
-        runtime.block_on(cluster.start_again("SELECT key FROM system.local"))?;
-        runtime.block_on(cluster.wait_until_ready())?;
-        let (begun, before) = (Instant::now(), bytes_sent()?);
-        cluster.admin(by, "repair")?;
-        let (took, sent) = (begun.elapsed(), (bytes_sent()? - before) as f64);
-        let (of_rows, of_files) = (
-            sent / (SMALL_MB as f64 * 1e6),
-            sent / cluster.metric(2, "quorate_table_bytes")?,
-        );
-        note(
-            &format!("a node that lost {SMALL_MB} MB is repaired {who}"),
-            format!(
-                "{took:.1?}; sent {of_rows:.2} times the values, {of_files:.2} times the files"
-            ),
-        );
+    cluster.stop(Stop::Clean)?;
+    // Use the files of a node that never had the table.
+    let mut empty = Cluster::start(1, &["stop_delay_ms=0"])?;
+    runtime.block_on(empty.wait_until_ready())?;
+    empty.stop(Stop::Clean)?;
+    for folder in ["rocksdb", "commitlog"] {
+        let lost = cluster.folder().join("node3/data").join(folder);
+        std::fs::remove_dir_all(&lost)?;
+        std::fs::rename(empty.folder().join("node1/data").join(folder), lost)?;
     }
+    let (begun, before) = (Instant::now(), bytes_sent()?);
+    runtime.block_on(cluster.start_again("SELECT key FROM system.local"))?;
+    // The node is fenced, and counts as down until it has repaired itself.
+    runtime.block_on(cluster.wait_until_ready())?;
+    let (took, sent) = (begun.elapsed(), (bytes_sent()? - before) as f64);
+    let of_rows = sent / (SMALL_MB as f64 * 1e6);
+    anyhow::ensure!(of_rows >= 1.0, "the node is up without its rows");
+    let of_files = sent / cluster.metric(2, "quorate_table_bytes")?;
+    note(
+        &format!("a node that lost {SMALL_MB} MB repairs itself"),
+        format!("{took:.1?}; sent {of_rows:.2} times the values, {of_files:.2} times the files"),
+    );
     Ok(())
 }
 

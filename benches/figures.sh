@@ -22,7 +22,6 @@ step_requests() { bench compare "requests "{"write, one at a time","batch, 100",
 # The compactions that follow large writes would lower the peak rate, so this step has its own servers.
 step_overload() { bench compare "requests write a row" overload; }
 step_queue() { bench compare queue; }
-step_replicated() { QUORATE_BENCH_ROWS=200000 bench compare "replicated "{write,INSERT}; }
 step_goodput() { bench native overload; }
 step_cluster() { bench cluster start three conditional; }
 step_native() { bench native three connections; }
@@ -35,7 +34,8 @@ step_views() { QUORATE_VIEW_ROWS=20000 bench views; }
 step_driver() { bench driver; }
 step_size() { bench growth curve; }
 step_history() { bench growth "queue trims" "deleted rows"; }
-step_elastic() { bench elastic clients repair; }
+step_bootstrap() { bench elastic clients; }
+step_repair() { bench elastic repair; }
 step_scale() { bench scale sizing incremental delay; }
 step_import() { QUORATE_BENCH_ROWS=50000 bench import large; }
 step_backup() { bench backup undrop jobs clients archive; }
