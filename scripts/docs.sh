@@ -4,6 +4,6 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}
 PATH=$PATH:$cache/mdbook/bin
-command -v mdbook >/dev/null || cargo install mdbook --version 0.4.52 --locked --quiet --root "$cache/mdbook"
+command -v mdbook >/dev/null || cargo install mdbook --version 0.5.4 --locked --quiet --root "$cache/mdbook"
 mdbook build docs --dest-dir "$cache/manual"
 echo "$cache/manual/index.html"
