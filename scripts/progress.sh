@@ -3,8 +3,8 @@
 #
 #   scripts/progress.sh DESCRIPTION CPU_MINUTES COMMAND...
 #
-# CPU_MINUTES is the step's cost from an empty cache on the machine of docs/performance.md. Older processors need
-# twice as long. Few crates can be compiled side by side at the end of a build, so more than four cores help little.
+# CPU_MINUTES is the step's cost from an empty cache on a recent AMD EPYC. Older processors need twice as long.
+# Few crates can be compiled side by side at the end of a build, so more than four cores help little.
 set -euo pipefail
 description=$1 cpu_minutes=$2
 
