@@ -2,6 +2,7 @@
 
 use crate::ClientError;
 use crate::error::of_status;
+use crate::settings::Callback;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ pub struct Access {
 #[derive(Clone)]
 struct TokenSource {
     role: Option<String>,
-    token: Arc<dyn Fn() -> io::Result<String> + Send + Sync>,
+    token: Callback<dyn Fn() -> io::Result<String> + Send + Sync>,
 }
 
 impl fmt::Debug for TokenSource {
@@ -42,7 +43,7 @@ impl fmt::Debug for TokenSource {
 
 impl TokenSource {
     fn authorization(&self) -> Result<AsciiMetadataValue, Status> {
-        let token = (self.token)()
+        let token = (self.token.0)()
             .map_err(|error| Status::unauthenticated(format!("cannot get a token: {error}")))?;
         let value = match &self.role {
             Some(role) => basic(role, token.trim()),
@@ -166,7 +167,7 @@ impl Access {
         self.authorization = None;
         self.tokens = Some(TokenSource {
             role: role.map(str::to_owned),
-            token: Arc::new(token),
+            token: Callback(Arc::new(token)),
         });
         Ok(self)
     }

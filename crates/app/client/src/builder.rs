@@ -5,6 +5,7 @@ use crate::settings::{Callback, Settings};
 use crate::watch::Subscription;
 use crate::{Access, Client, ClientError, RetryPolicy, Speculation, Tls};
 use quorate_types::{ConsistencyLevel, Endpoint};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,6 +55,12 @@ pub struct ClientBuilder {
     /// Whether the keyspace must exist when the client connects.
     checks_keyspace: bool,
 }
+
+// Programs rely on these traits, which a new field can take away.
+const _: () = {
+    const fn is_unwind_safe<T: UnwindSafe + RefUnwindSafe>() {}
+    is_unwind_safe::<ClientBuilder>();
+};
 
 impl ClientBuilder {
     /// Sets the nodes to contact first, as `host` or `host:port` (default port 9160). One reachable

@@ -321,9 +321,24 @@ impl Client {
     /// method is not part of the driver's stable API.
     ///
     /// # Errors
+    /// [`ClientError`].
+    #[doc(hidden)]
+    pub async fn load(
+        &self,
+        request: proto::LoadRequest,
+    ) -> Result<proto::LoadResponse, ClientError> {
+        Ok(self.load_explained(request).await?)
+    }
+
+    /// Like [`Self::load`], but an error comes with its explanation.
+    ///
+    /// # Errors
     /// [`Failure`].
     #[doc(hidden)]
-    pub async fn load(&self, request: proto::LoadRequest) -> Result<proto::LoadResponse, Failure> {
+    pub async fn load_explained(
+        &self,
+        request: proto::LoadRequest,
+    ) -> Result<proto::LoadResponse, Failure> {
         let mut attempts = Attempts::default();
         if self.inner.has_old_node.load(Ordering::Relaxed) {
             return Err(attempts.into_failure(ClientError::InvalidArgument(

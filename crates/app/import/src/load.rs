@@ -86,7 +86,7 @@ impl LoadTarget {
                 timeout_micros: 0,
                 dry_run,
             };
-            let result = Box::pin(client.load(request)).await;
+            let result = Box::pin(client.load_explained(request)).await;
             let explained_action = match result.as_ref().err().and_then(Failure::explanation) {
                 Some(explanation) => format!("{action} ({explanation})"),
                 None => action.clone(),
