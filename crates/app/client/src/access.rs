@@ -1,8 +1,8 @@
 //! Client credentials and TLS configuration.
 
 use crate::ClientError;
+use crate::callback::Callback;
 use crate::error::of_status;
-use crate::settings::Callback;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! `ClientBuilder`: configures a client and makes the first connection to the cluster.
 
+use crate::callback::Callback;
 use crate::connector::Connector;
-use crate::settings::{Callback, Settings};
+use crate::settings::Settings;
 use crate::watch::Subscription;
 use crate::{Access, Client, ClientError, RetryPolicy, Speculation, Tls};
 use quorate_types::{ConsistencyLevel, Endpoint};

@@ -14,7 +14,7 @@ pub use event::{
 };
 pub use member::ConsumerMember;
 
-use crate::settings::Callback;
+use crate::callback::Callback;
 use crate::{Client, ClientError, proto};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt, TryStreamExt};

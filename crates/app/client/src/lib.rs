@@ -109,6 +109,7 @@ mod access;
 mod attempts;
 mod batch;
 mod builder;
+mod callback;
 mod changes;
 mod client;
 mod clock;

@@ -1,10 +1,8 @@
 //! Client settings and their defaults.
 
+use crate::callback::Callback;
 use crate::{Access, RetryPolicy, Speculation};
 use quorate_types::ConsistencyLevel;
-use std::fmt;
-use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The settings collected by `ClientBuilder`.
@@ -33,24 +31,6 @@ pub(crate) struct Settings {
 }
 
 type Translator = dyn Fn(&str) -> Option<String> + Send + Sync;
-
-/// Code of the application, with the traits that `ClientBuilder` promises.
-pub(crate) struct Callback<T: ?Sized>(pub(crate) Arc<T>);
-
-impl<T: ?Sized> Clone for Callback<T> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
-}
-
-impl<T: ?Sized> fmt::Debug for Callback<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Callback")
-    }
-}
-
-impl<T: ?Sized> UnwindSafe for Callback<T> {}
-impl<T: ?Sized> RefUnwindSafe for Callback<T> {}
 
 impl Default for Settings {
     fn default() -> Self {
