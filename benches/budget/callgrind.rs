@@ -11,9 +11,13 @@ use std::time::{Duration, Instant};
 /// The duration of the idle measurement, whose rate is subtracted as background work.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// The function in which a timer visits each request in progress, every 20 ms. Its atomic operations are not counted,
-/// because their number depends on how much callgrind slows a request down.
-const DEADLINE_CHECK: &str = "InProgress>::check_deadline";
+/// The functions in which timers visit the requests in progress: the task that checks deadlines, and the poll of a write
+/// barrier. Their atomic operations, and those of their callees, are not counted, because their number depends on how
+/// much callgrind slows a request down.
+const POLLS: [&str; 2] = [
+    "::add_in_progress::{closure#0}::{closure#0}",
+    "AwaitedWrite>::is_over_for",
+];
 
 /// The width of the vector registers with which glibc copies under Valgrind.
 const STORE_BYTES: f64 = 32.0;
@@ -182,11 +186,11 @@ fn newest(folder: &Path, process: u32) -> anyhow::Result<PathBuf> {
 fn read(path: &Path) -> anyhow::Result<Counts> {
     let mut counted = Counts::default();
     let mut allocators = HashSet::new();
-    let mut deadline_checks = HashSet::new();
+    let mut polls = HashSet::new();
     let (mut copiers, mut is_copier) = (HashSet::new(), false);
     // The columns of atomic operations and of stores. The first column is a label or a position.
     let (mut atomics, mut stores) = (None, None);
-    let (mut calls_allocator, mut is_deadline_check, mut is_call) = (false, false, false);
+    let (mut calls_allocator, mut is_poll, mut is_call) = (false, false, false);
     for line in BufReader::new(File::open(path)?).lines() {
         let line = line?;
         // The line after a call has the cost of the callee.
@@ -197,14 +201,14 @@ fn read(path: &Path) -> anyhow::Result<Counts> {
             if allocates(name) {
                 allocators.insert(id.to_owned());
             }
-            if name.ends_with(DEADLINE_CHECK) {
-                deadline_checks.insert(id.to_owned());
+            if POLLS.iter().any(|poll| name.ends_with(poll)) {
+                polls.insert(id.to_owned());
             }
             if name.starts_with("__memcpy_") || name.starts_with("__memmove_") {
                 copiers.insert(id.to_owned());
             }
             if line.starts_with("fn=") {
-                is_deadline_check = deadline_checks.contains(id);
+                is_poll = polls.contains(id);
                 is_copier = copiers.contains(id);
             }
             calls_allocator = line.starts_with('c') && allocators.contains(id);
@@ -217,10 +221,10 @@ fn read(path: &Path) -> anyhow::Result<Counts> {
         } else if line.starts_with("totals:") {
             counted.instructions = cost(&line, Some(1))?;
             counted.atomics += cost(&line, atomics)?;
-        } else if !follows_call && !line.contains('=') {
-            if is_deadline_check {
+        } else if !line.contains('=') {
+            if is_poll {
                 counted.atomics -= cost(&line, atomics)?;
-            } else if is_copier {
+            } else if is_copier && !follows_call {
                 counted.copied_bytes += cost(&line, stores)? * STORE_BYTES;
             }
         }
