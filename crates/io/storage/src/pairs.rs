@@ -137,28 +137,24 @@ impl<'db> StoredPairs<'db> {
     }
 
     /// Enables the rows-only optimization. The caller must ensure that the table holds only rows.
-    pub(crate) const fn of_only_rows(mut self) -> Self {
+    pub(crate) const fn assume_only_rows(&mut self) {
         self.holds_only_rows = true;
-        self
     }
 
     /// Makes reads look for partition and range tombstones, and for static rows if the table may hold some.
-    pub(crate) const fn with_non_rows(mut self, may_hold_static_rows: bool) -> Self {
+    pub(crate) const fn expect_non_rows(&mut self, may_hold_static_rows: bool) {
         self.holds_only_rows = false;
         self.may_hold_static_rows = may_hold_static_rows;
-        self
     }
 
     /// Makes all lookups and cursors stop with [`ReadStop::WouldBlock`] when the budget is spent.
-    pub(crate) const fn charging(mut self, budget: Option<&'db WorkBudget>) -> Self {
+    pub(crate) const fn set_budget(&mut self, budget: Option<&'db WorkBudget>) {
         self.budget = budget;
-        self
     }
 
     /// Lets cursors use the skip index.
-    pub(crate) const fn skipping(mut self, skipping: Skipping<'db>) -> Self {
+    pub(crate) const fn set_skipping(&mut self, skipping: Skipping<'db>) {
         self.skipping = Some(skipping);
-        self
     }
 
     /// Makes cursors stop with [`ReadStop::WouldBlock`] after `steps` steps.

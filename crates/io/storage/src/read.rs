@@ -98,15 +98,15 @@ fn read_table(
             )))?;
         let snapshot = matches!(isolation, Isolation::SnapshotOfRows | Isolation::Snapshot)
             .then(|| state.db.snapshot());
-        let mut pairs = StoredPairs::new(&state.db, table.id, family, tier, snapshot)
-            .skipping(skipping)
-            .charging(budget);
-        pairs = match isolation {
-            Isolation::OnlyRows | Isolation::SnapshotOfRows => pairs.of_only_rows(),
+        let mut pairs = StoredPairs::new(&state.db, table.id, family, tier, snapshot);
+        pairs.set_skipping(skipping);
+        pairs.set_budget(budget);
+        match isolation {
+            Isolation::OnlyRows | Isolation::SnapshotOfRows => pairs.assume_only_rows(),
             Isolation::StableNonRows | Isolation::Snapshot => {
-                pairs.with_non_rows(table.may_hold_static_rows())
+                pairs.expect_non_rows(table.may_hold_static_rows());
             }
-        };
+        }
         *reply = partition::read_counting(&pairs, command, &mut tombstones)?;
         Ok(())
     };
@@ -173,12 +173,12 @@ fn execute_indexed(
         if !table.has_indexes(&indexes) {
             continue;
         }
-        let mut pairs = StoredPairs::new(&state.db, table.id, family, tier, snapshot)
-            .skipping(skipping)
-            .charging(budget)
-            .filling_cache();
+        let mut pairs =
+            StoredPairs::new(&state.db, table.id, family, tier, snapshot).filling_cache();
+        pairs.set_skipping(skipping);
+        pairs.set_budget(budget);
         if has_only_rows {
-            pairs = pairs.of_only_rows();
+            pairs.assume_only_rows();
         }
         let mut suspects = Vec::new();
         let reply = partition::read_indexed(&pairs, command, &indexes.built(), &mut suspects);
