@@ -1,6 +1,6 @@
 //! Runs nodes under Valgrind's callgrind to count their instructions, allocations, atomic operations and copies.
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -10,6 +10,10 @@ use std::time::{Duration, Instant};
 
 /// The duration of the idle measurement, whose rate is subtracted as background work.
 const IDLE: Duration = Duration::from_secs(5);
+/// The most instructions that an idle node executes in [`IDLE`]. One of three nodes needs less than half as many.
+const IDLE_INSTRUCTIONS_MAX: f64 = 10e6;
+/// The most measurements that wait for background work to end, such as the compaction after a flush.
+const IDLE_SAMPLES_MAX: usize = 36;
 
 /// The functions in which timers visit the requests in progress: the task that checks deadlines, and the poll of a write
 /// barrier. Their atomic operations, and those of their callees, are not counted, because their number depends on how
@@ -18,6 +22,10 @@ const POLLS: [&str; 2] = [
     "::add_in_progress::{closure#0}::{closure#0}",
     "AwaitedWrite>::is_over_for",
 ];
+
+/// The function that takes a lock once more if a replica reports that a write was slow. Its own atomic operations are not
+/// counted either, but those of its callees are.
+const SLOW_REPLY: &str = "RealWorld>>::on_peer_reply";
 
 /// The width of the vector registers with which glibc copies under Valgrind.
 const STORE_BYTES: f64 = 32.0;
@@ -53,19 +61,26 @@ pub(crate) struct Meter<'a> {
 }
 
 impl<'a> Meter<'a> {
+    /// Waits until the nodes are idle, and measures them. Other background work would be subtracted from every round,
+    /// and hide a regression.
     pub(crate) fn new(folder: &'a Path, processes: Vec<u32>) -> anyhow::Result<Self> {
-        let measure = || {
+        let name = format!("idle of {}", processes.len());
+        let limit = IDLE_INSTRUCTIONS_MAX * processes.len() as f64;
+        let mut previous = None;
+        for _ in 0..IDLE_SAMPLES_MAX {
             let counting = Counting::begin(folder, &processes)?;
             std::thread::sleep(IDLE);
-            counting.end("idle")
-        };
-        // A burst of background work would be subtracted from every round, and hide a regression.
-        let idle = measure()?.zip(measure()?, f64::min);
-        Ok(Self {
-            folder,
-            processes,
-            idle,
-        })
+            let sample = Some(counting.end(&name)?).filter(|idle| idle.instructions <= limit);
+            if let Some((first, second)) = previous.zip(sample) {
+                return Ok(Self {
+                    folder,
+                    processes,
+                    idle: second.zip(first, f64::min),
+                });
+            }
+            previous = sample;
+        }
+        bail!("the nodes do not become idle; see the profile `{name}`")
     }
 
     /// Returns the least cost per request in some rounds of `count` requests, which `send` sends.
@@ -187,6 +202,7 @@ fn read(path: &Path) -> anyhow::Result<Counts> {
     let mut counted = Counts::default();
     let mut allocators = HashSet::new();
     let mut polls = HashSet::new();
+    let (mut slow_replies, mut is_slow_reply) = (HashSet::new(), false);
     let (mut copiers, mut is_copier) = (HashSet::new(), false);
     // The columns of atomic operations and of stores. The first column is a label or a position.
     let (mut atomics, mut stores) = (None, None);
@@ -204,11 +220,15 @@ fn read(path: &Path) -> anyhow::Result<Counts> {
             if POLLS.iter().any(|poll| name.ends_with(poll)) {
                 polls.insert(id.to_owned());
             }
+            if name.ends_with(SLOW_REPLY) {
+                slow_replies.insert(id.to_owned());
+            }
             if name.starts_with("__memcpy_") || name.starts_with("__memmove_") {
                 copiers.insert(id.to_owned());
             }
             if line.starts_with("fn=") {
                 is_poll = polls.contains(id);
+                is_slow_reply = slow_replies.contains(id);
                 is_copier = copiers.contains(id);
             }
             calls_allocator = line.starts_with('c') && allocators.contains(id);
@@ -222,7 +242,7 @@ fn read(path: &Path) -> anyhow::Result<Counts> {
             counted.instructions = cost(&line, Some(1))?;
             counted.atomics += cost(&line, atomics)?;
         } else if !line.contains('=') {
-            if is_poll {
+            if is_poll || (is_slow_reply && !follows_call) {
                 counted.atomics -= cost(&line, atomics)?;
             } else if is_copier && !follows_call {
                 counted.copied_bytes += cost(&line, stores)? * STORE_BYTES;

@@ -177,6 +177,8 @@ struct Requests {
     connection: Connection,
     /// The statements, in the order of [`BUDGETS`].
     statements: [NamedStatement; KINDS],
+    /// A write at ALL, which ends when the slowest replica has caught up.
+    write_to_all: Statement,
     random: Random,
 }
 
@@ -192,7 +194,9 @@ impl Requests {
         connection.query(
             "CREATE TABLE budget.kv (k bigint PRIMARY KEY, v blob) WITH speculative_retry = '1000ms'",
         )?;
-        let write = connection.prepare("INSERT INTO budget.kv (k, v) VALUES (?, ?)")?;
+        let insert = "INSERT INTO budget.kv (k, v) VALUES (?, ?)";
+        let write = connection.prepare(insert)?;
+        let write_to_all = Connection::open(&address, ConsistencyLevel::All)?.prepare(insert)?;
         let read = connection.prepare("SELECT v FROM budget.kv WHERE k = ?")?;
         let conditional = "UPDATE budget.kv SET v = ? WHERE k = ? IF v != null";
         let conditional = connection.prepare(conditional)?;
@@ -208,14 +212,18 @@ impl Requests {
                 ("read", read),
                 ("conditional write", conditional),
             ],
+            write_to_all,
             random: Random::new(14),
         })
     }
 
+    /// Sends requests and waits for all replicas, so that none of their work falls into the next round.
     fn drive(&mut self, (name, statement): &NamedStatement, count: usize) -> anyhow::Result<()> {
         let random = &mut self.random;
         let next = || statement.execute(values(name, random.below(ROWS)));
         self.connection.drive(IN_FLIGHT, up_to(count), next)?;
+        let last = || self.write_to_all.execute(values("write", 0));
+        self.connection.drive(1, up_to(1), last)?;
         Ok(())
     }
 
